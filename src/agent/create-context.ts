@@ -2,7 +2,7 @@ import { EventEmitter } from "node:events";
 import type { Address } from "../base/cluster/address.js";
 import { isPublicIp } from "../base/cluster/ip-ranges.js";
 import { stateTagName } from "../base/cluster/member.js";
-import { asOperatorErrorOrRethrow } from "../base/errors.js";
+import { asOperatorErrorOrRethrow, catchOperatorError } from "../base/errors.js";
 import { encodeBase64 } from "../base/text/base64.js";
 import { EventHub } from "../handlers/dispatch/event-hub.js";
 import { HandlerJournal } from "../handlers/journal/handler-journal.js";
@@ -19,7 +19,7 @@ import { IdleGcScheduler, v8GcHooks } from "./components/idle-gc.js";
 import { LbComponent } from "./components/lb-component.js";
 import { ReloadableSettings } from "./config/reloadable-settings.js";
 import type { AgentContext, AgentEmbeddingOptions, AgentResources } from "./context.js";
-import { saveKeyring } from "./disk/keyring-file.js";
+import { saveKeyring, saveKeyringSync } from "./disk/keyring-file.js";
 import { InitialJoinTracker } from "./member/initial-join-tracker.js";
 import { LocalTagStore, mergeTagLayers } from "./member/local-tags.js";
 import { MaintenanceMarker } from "./member/maintenance-marker.js";
@@ -232,7 +232,7 @@ export function createAgentContext(
 
 /** Creates the Serf state machine with its tags, and connects it to the sockets and the snapshot. */
 function createLocalNode(
-  { app, exit, files, logs, plan }: AgentEmbeddingOptions,
+  { app, exit, files, logs, ownsProcess, plan }: AgentEmbeddingOptions,
   { metrics, snapshot, sockets }: AgentResources,
   history: AgentContext["history"],
   onMembersChanged: () => void,
@@ -246,11 +246,20 @@ function createLocalNode(
     swimLog.warn({}, "Binding to public address without encryption!");
   }
 
+  // A program that embeds the agent relies on a change of tags taking effect during the call, and its
+  // own work can keep the thread pool busy for longer than a drain or a key query can wait.
+  const writesSynchronously = !ownsProcess;
+
   // A member with a supervised application advertises `starting` until the application is ready.
   const defaultTags = new Map<string, string>(
     app === undefined ? [] : [[stateTagName, "starting"]],
   );
-  const maintenance = new MaintenanceMarker(settings, plan.lb?.stateDir || undefined, log);
+  const maintenance = new MaintenanceMarker(
+    settings,
+    plan.lb?.stateDir || undefined,
+    log,
+    writesSynchronously,
+  );
   const initialTags = maintenance.restore(files.tags);
   const advertisedTags = mergeTagLayers({
     defaults: defaultTags,
@@ -284,6 +293,8 @@ function createLocalNode(
     onMembersChanged,
     saveKeyring: (keys, done) => {
       if (settings.keyringFile === "") return done();
+      if (writesSynchronously)
+        return done(catchOperatorError(() => saveKeyringSync(settings.keyringFile, keys))?.message);
       keyringWrite = saveKeyring(settings.keyringFile, keys)
         .catch(asOperatorErrorOrRethrow)
         .then((error) => {
@@ -316,6 +327,7 @@ function createLocalNode(
     serf,
     driver,
     file,
+    writesSynchronously,
     configured,
     defaults: defaultTags,
     initial: initialTags,

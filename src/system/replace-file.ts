@@ -1,26 +1,20 @@
 import {
   closeSync,
-  fchmod,
-  fchown,
   fstatSync,
-  fsync,
   lstatSync,
-  open,
   openSync,
   readdirSync,
   readlinkSync,
   realpathSync,
   type Stats,
   unlinkSync,
-  writeFile,
 } from "node:fs";
-import { rename, rm, stat } from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
-import { promisify } from "node:util";
-import { getErrnoCode, ignoreErrorCode, ignoreMissingFile } from "../base/system-errors.js";
+import { getErrnoCode } from "../base/system-errors.js";
+import { blockingCalls, type FileCalls, threadPoolCalls } from "./file-calls.js";
+import { type FileSteps, getResult, runSteps, runStepsSync } from "./file-steps.js";
 import { trySyscall } from "./paths.js";
-import { requiresInPlaceWrite, writeFileInPlace } from "./write-in-place.js";
-import { withWriteSlot } from "./write-slots.js";
+import { requiresInPlaceWrite, rewriteFile } from "./write-in-place.js";
 
 /**
  * Determines the permissions of a replaced file. `owner` always sets mode 0600. `as before` keeps
@@ -36,26 +30,17 @@ export type FileModePolicy = "owner" | "as before";
  * Only the calls that can wait for the disk go through the thread pool. On a starved host,
  * each round trip waits for a time slice, and a key query must be answered before its deadline.
  */
-export async function replaceFile(
+export function replaceFile(
   path: string,
   text: string,
   permissions: FileModePolicy,
 ): Promise<void> {
-  // Looking up an uncached name takes the directory's lock, which a stalled writer may hold. This call
-  // also caches the names that `resolveTarget` looks up.
-  const existing = await withWriteSlot(path, () => stat(path)).catch(ignoreMissingFile);
-  const target = resolveTarget(path);
-  const mode = permissions === "owner" || existing === undefined ? 0o600 : existing.mode & 0o777;
-  try {
-    await withWriteSlot(target, () => writeAndRename(target, text, mode, existing));
-  } catch (error) {
-    if (existing === undefined || !requiresInPlaceWrite(getErrnoCode(error))) throw error;
-    await writeFileInPlace(target, Buffer.from(text));
-    return;
-  }
-  // Sync the directory to make the rename durable. This is best effort, because not all file
-  // systems support it.
-  await withWriteSlot(target, () => syncParentDirectory(target)).catch(() => {});
+  return runSteps(replace(threadPoolCalls, path, text, permissions));
+}
+
+/** Like {@link replaceFile}, but blocks the event loop and does not depend on the thread pool. */
+export function replaceFileSync(path: string, text: string, permissions: FileModePolicy): void {
+  runStepsSync(replace(blockingCalls, path, text, permissions));
 }
 
 /**
@@ -72,6 +57,27 @@ export function removeLeftoverTemporaryFiles(path: string): void {
   }
 }
 
+function* replace(
+  disk: FileCalls,
+  path: string,
+  text: string,
+  permissions: FileModePolicy,
+): FileSteps {
+  // Looking up an uncached name takes the directory's lock, which a stalled writer may hold. This call
+  // also caches the names that `resolveTarget` looks up.
+  const existing = yield* getResult(disk.statIfExists(path));
+  const target = resolveTarget(path);
+  const mode = permissions === "owner" || existing === undefined ? 0o600 : existing.mode & 0o777;
+  try {
+    yield disk.withSlot(target, writeAndRename(disk, target, text, mode, existing));
+  } catch (error) {
+    if (existing === undefined || !requiresInPlaceWrite(getErrnoCode(error))) throw error;
+    yield disk.withSlot(target, rewriteFile(disk, target, Buffer.from(text)));
+    return;
+  }
+  yield disk.withSlot(target, syncParentDirectory(disk, target));
+}
+
 /**
  * Resolves symlinks, including a dangling one, so that the target is replaced instead of the link.
  */
@@ -85,46 +91,64 @@ function resolveTarget(path: string): string {
   }
 }
 
-async function writeAndRename(
+function* writeAndRename(
+  disk: FileCalls,
   path: string,
   text: string,
   mode: number,
   owner: Stats | undefined,
-): Promise<void> {
+): FileSteps {
   const tempPath = `${path}.${process.pid}.tmp`;
   try {
-    const fd = await createTemporaryFile(tempPath);
+    const fd = yield* createTemporaryFile(disk, tempPath);
     try {
-      await promisify(writeFile)(fd, text);
-      await setAttributes(fd, mode, owner);
-      await promisify(fsync)(fd);
+      yield disk.writeFile(fd, text);
+      yield* setAttributes(disk, fd, mode, owner);
+      yield disk.sync(fd);
     } finally {
       closeSync(fd);
     }
-    await rename(tempPath, path);
+    yield disk.rename(tempPath, path);
   } catch (error) {
-    await rm(tempPath, { force: true });
+    yield disk.remove(tempPath);
     throw error;
   }
 }
 
 /** Replaces a file that an earlier process with the same PID has left behind. */
-async function createTemporaryFile(path: string): Promise<number> {
-  const create = (): Promise<number> => promisify(open)(path, "wx", 0o600);
-  const fd = await create().catch(ignoreErrorCode("EEXIST"));
-  if (fd !== undefined) return fd;
-  await rm(path, { force: true });
-  return await create();
+function* createTemporaryFile(disk: FileCalls, path: string): FileSteps<number> {
+  const create = (): FileSteps<number> => getResult(disk.open(path, "wx", 0o600));
+  try {
+    return yield* create();
+  } catch (error) {
+    if (getErrnoCode(error) !== "EEXIST") throw error;
+    yield disk.remove(path);
+    return yield* create();
+  }
 }
 
-async function setAttributes(fd: number, mode: number, owner: Stats | undefined): Promise<void> {
+function* setAttributes(
+  disk: FileCalls,
+  fd: number,
+  mode: number,
+  owner: Stats | undefined,
+): FileSteps {
   const current = fstatSync(fd);
   if (owner !== undefined && (owner.uid !== current.uid || owner.gid !== current.gid))
-    await promisify(fchown)(fd, owner.uid, owner.gid);
-  if ((current.mode & 0o777) !== mode) await promisify(fchmod)(fd, mode);
+    yield disk.chown(fd, owner.uid, owner.gid);
+  if ((current.mode & 0o777) !== mode) yield disk.chmod(fd, mode);
 }
 
-async function syncParentDirectory(path: string): Promise<void> {
-  const fd = openSync(dirname(path), "r");
-  await promisify(fsync)(fd).finally(() => closeSync(fd));
+/** Makes a rename durable. This is best effort, because some systems cannot open or sync directories. */
+function* syncParentDirectory(disk: FileCalls, path: string): FileSteps {
+  try {
+    const fd = openSync(dirname(path), "r");
+    try {
+      yield disk.sync(fd);
+    } finally {
+      closeSync(fd);
+    }
+  } catch (error) {
+    if (getErrnoCode(error) === undefined) throw error;
+  }
 }

@@ -1,7 +1,15 @@
-import { constants, type FileHandle, open } from "node:fs/promises";
+import { constants, fstatSync } from "node:fs";
 import { OperatorError } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
-import { withWriteSlot } from "./write-slots.js";
+import { type FileCalls, threadPoolCalls, type WriteRange } from "./file-calls.js";
+import { type Awaitable, type FileSteps, getResult, runSteps } from "./file-steps.js";
+
+/** The methods of a `FileHandle` that overwrite a file. */
+interface WritableFile {
+  write(...range: WriteRange): ReturnType<FileCalls["write"]>;
+  truncate(length: number): Awaitable<void>;
+  sync(): Awaitable<void>;
+}
 
 /**
  * Error codes that mean a file cannot be replaced by a rename: the directory is read-only or not
@@ -45,38 +53,48 @@ export function planInPlaceWrites(
  * Overwrites or creates a file in place; see {@link planInPlaceWrites}. Rejects with the underlying
  * system error, or {@link OperatorError} for a pipe.
  */
-export function writeFileInPlace(path: string, bytes: Bytes): Promise<void> {
-  return withWriteSlot(path, async () => {
-    const file = await open(path, constants.O_RDWR | constants.O_CREAT);
+export async function writeFileInPlace(path: string, bytes: Bytes): Promise<void> {
+  await threadPoolCalls.withSlot(path, rewriteFile(threadPoolCalls, path, bytes));
+}
+
+/** The steps of {@link writeFileInPlace}. They restore the old contents if a write fails. */
+export function* rewriteFile(disk: FileCalls, path: string, bytes: Bytes): FileSteps {
+  const fd = yield* getResult(disk.open(path, constants.O_RDWR | constants.O_CREAT));
+  const file: WritableFile = {
+    write: (...range) => disk.write(fd, ...range),
+    truncate: (length) => disk.truncate(fd, length),
+    sync: () => disk.sync(fd),
+  };
+  try {
+    // Reading a FIFO would block.
+    if (fstatSync(fd).isFIFO()) throw new OperatorError("not a regular file");
+    const original = yield* getResult(disk.readFile(fd));
     try {
-      // Reading a FIFO would block.
-      if ((await file.stat()).isFIFO()) throw new OperatorError("not a regular file");
-      const original = await file.readFile();
-      await overwrite(file, bytes, original.length).catch(async (error: unknown) => {
-        await overwrite(file, original, original.length);
-        throw error;
-      });
-    } finally {
-      await file.close();
+      yield* writeContents(file, bytes, original.length);
+    } catch (error) {
+      yield* writeContents(file, original, original.length);
+      throw error;
     }
-  });
+  } finally {
+    yield disk.close(fd);
+  }
 }
 
 /** Replaces the contents of an open file of `oldLength` bytes; see {@link planInPlaceWrites}. */
-export async function overwrite(
-  file: FileHandle,
-  content: Bytes,
-  oldLength: number,
-): Promise<void> {
+export function overwrite(file: WritableFile, content: Bytes, oldLength: number): Promise<void> {
+  return runSteps(writeContents(file, content, oldLength));
+}
+
+function* writeContents(file: WritableFile, content: Bytes, oldLength: number): FileSteps {
   for (const { bytes, position } of planInPlaceWrites(content, oldLength)) {
     for (let offset = 0; offset < bytes.length; ) {
-      offset += (await file.write(bytes, offset, bytes.length - offset, position + offset))
-        .bytesWritten;
+      const write = file.write(bytes, offset, bytes.length - offset, position + offset);
+      offset += (yield* getResult(write)).bytesWritten;
     }
-    await file.sync();
+    yield file.sync();
   }
-  await file.truncate(content.length);
-  await file.sync();
+  yield file.truncate(content.length);
+  yield file.sync();
 }
 
 function newlines(count: number): Buffer {

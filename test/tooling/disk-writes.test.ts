@@ -9,7 +9,30 @@ const allowedBlockingWrites = {
   "cli/standard-output.ts": ["writeFileSync"],
   "handlers/journal/journal-file.ts": ["copyFileSync"],
   "http/server.ts": ["chmodSync", "rmSync"],
-  "system/replace-file.ts": ["unlinkSync"],
+  // The tags, the maintenance marker and the keyring of an embedded agent. `unlinkSync` is start-up.
+  "agent/create-context.ts": ["saveKeyringSync"],
+  "agent/disk/agent-files.ts": ["writeTagsFileSync", "replaceJsonInFileSync"],
+  "agent/disk/keyring-file.ts": ["saveKeyringSync", "replaceJsonInFileSync"],
+  "agent/disk/replace-json.ts": ["replaceJsonInFileSync", "replaceFileSync"],
+  "agent/member/local-tags.ts": ["saveAndStoreSync", "saveAndStoreSync", "writeTagsFileSync"],
+  "agent/member/maintenance-marker.ts": [
+    "writeMarkerSync",
+    "writeMarkerSync",
+    "replaceFileSync",
+    "rmSync",
+  ],
+  "system/file-calls.ts": [
+    "blockingCalls",
+    "writeFileSync",
+    "writeSync",
+    "ftruncateSync",
+    "fchownSync",
+    "fchmodSync",
+    "fsyncSync",
+    "renameSync",
+    "rmSync",
+  ],
+  "system/replace-file.ts": ["replaceFileSync", "blockingCalls", "unlinkSync"],
   // The health file, which is in memory.
   "agent/components/health-file.ts": ["writeSync", "writeAndRenameSync", "openSync", "rmSync"],
   "system/write-and-rename.ts": [
@@ -35,6 +58,7 @@ const writeFunctions =
 const blockingWrite = new RegExp(
   [
     `\\b${writeFunctions}Sync\\b`,
+    "\\b(?:(?:replace|save)\\w*Sync|blockingCalls)\\b",
     '\\bopenSync(?=\\([^;]*?(?:"(?:[wa]x?\\+?|r\\+)"|O_(?:WRONLY|RDWR|CREAT|TRUNC)))',
     // Node.js writes these streams synchronously if they are files.
     "\\bprocess\\.std(?:out|err)\\.write\\b",
@@ -77,6 +101,8 @@ test.for([
   ["withFileDescriptor(fd, fsyncSync);", ["fsyncSync"]],
   ['import { rmSync as remove } from "node:fs";', ["rmSync"]],
   ['openSync(join(a, b), "wx");', ["openSync"]],
+  ['replaceFileSync(path, text, "owner");', ["replaceFileSync"]],
+  ["rewriteFile(blockingCalls, path, bytes);", ["blockingCalls"]],
   ["console.error(error);", ["console.error"]],
   ['readlinkSync(path); openSync(path, "r");', []],
 ])("finds the blocking writes in %s", ([source, calls]) => {

@@ -11,7 +11,7 @@ import type { Keyring } from "../../wire/keyring.js";
 import type { Settings } from "../config/settings.js";
 import { checkTagsFileConflict } from "../config/tags-file-conflict.js";
 import { loadKeyring } from "./keyring-file.js";
-import { replaceJsonInFile } from "./replace-json.js";
+import { replaceJsonInFile, replaceJsonInFileSync } from "./replace-json.js";
 
 /** The initial tags and keyring, which may be loaded from files. */
 export interface InitialTagsAndKeyring {
@@ -83,5 +83,13 @@ export async function writeTagsFile(
   const value = Object.fromEntries(sortEntriesByKey(tags));
   await wrapSystemErrorAsync(`Failed to write tags file: open ${path}`, () =>
     replaceJsonInFile(path, value, "owner"),
+  );
+}
+
+/** Like {@link writeTagsFile}, but blocks the event loop. */
+export function writeTagsFileSync(path: string, tags: ReadonlyMap<string, string>): void {
+  const value = Object.fromEntries(sortEntriesByKey(tags));
+  wrapSystemError(`Failed to write tags file: open ${path}`, () =>
+    replaceJsonInFileSync(path, value, "owner"),
   );
 }

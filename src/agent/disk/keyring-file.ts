@@ -9,7 +9,7 @@ import { readTextFile } from "../../system/read-text.js";
 import { wrapSystemError, wrapSystemErrorAsync } from "../../system/system-errors.js";
 import { Keyring } from "../../wire/keyring.js";
 import type { Settings } from "../config/settings.js";
-import { replaceJsonInFile } from "./replace-json.js";
+import { replaceJsonInFile, replaceJsonInFileSync } from "./replace-json.js";
 
 type EncryptionSettings = Pick<
   Settings,
@@ -70,6 +70,13 @@ export async function saveKeyring(path: string, keys: readonly Bytes[]): Promise
   const errorPrefix = `Failed to write keyring file: open ${path}`;
   await wrapSystemErrorAsync(errorPrefix, () =>
     replaceJsonInFile(path, keys.map(encodeBase64), "as before"),
+  );
+}
+
+/** Like {@link saveKeyring}, but blocks the event loop. */
+export function saveKeyringSync(path: string, keys: readonly Bytes[]): void {
+  wrapSystemError(`Failed to write keyring file: open ${path}`, () =>
+    replaceJsonInFileSync(path, keys.map(encodeBase64), "as before"),
   );
 }
 

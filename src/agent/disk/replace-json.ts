@@ -2,7 +2,7 @@ import { runIgnoringOperatorError } from "../../base/errors.js";
 import { findTrailingData } from "../../base/json/json-value.js";
 import { getPathKind } from "../../system/paths.js";
 import { readTextFile } from "../../system/read-text.js";
-import { type FileModePolicy, replaceFile } from "../../system/replace-file.js";
+import { type FileModePolicy, replaceFile, replaceFileSync } from "../../system/replace-file.js";
 
 /**
  * Replaces the first JSON value in a file, with two-space indentation, and preserves any trailing
@@ -16,11 +16,20 @@ export async function replaceJsonInFile(
   value: unknown,
   permissions: FileModePolicy,
 ): Promise<void> {
-  await replaceFile(
-    path,
-    JSON.stringify(value, undefined, 2) + readTrailingData(path),
-    permissions,
-  );
+  await replaceFile(path, formatReplacement(path, value), permissions);
+}
+
+/** Like {@link replaceJsonInFile}, but blocks the event loop. */
+export function replaceJsonInFileSync(
+  path: string,
+  value: unknown,
+  permissions: FileModePolicy,
+): void {
+  replaceFileSync(path, formatReplacement(path, value), permissions);
+}
+
+function formatReplacement(path: string, value: unknown): string {
+  return JSON.stringify(value, undefined, 2) + readTrailingData(path);
 }
 
 function readTrailingData(path: string): string {

@@ -3,7 +3,7 @@ import { isDrainingOrInMaintenance, stateTagName } from "../../base/cluster/memb
 import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
 import type { Serf } from "../../serf/serf.js";
 import { tagsEqual } from "../../serf/tags.js";
-import { writeTagsFile } from "../disk/agent-files.js";
+import { writeTagsFile, writeTagsFileSync } from "../disk/agent-files.js";
 import type { SerfDriver } from "../net/sockets/driver.js";
 
 type Tags = ReadonlyMap<string, string>;
@@ -23,6 +23,8 @@ export interface LocalTagStoreDeps {
   readonly driver: SerfDriver;
   /** Path of the tags file, or an empty string if there is none. */
   readonly file: string;
+  /** Whether an update is saved and takes effect before {@link LocalTagStore.update} returns. */
+  readonly writesSynchronously?: boolean;
   /** The tags from the configuration. Empty if a tags file is used. */
   readonly configured: Tags;
   /** The initial default tags. See {@link LocalTagStore.setDefaults}. */
@@ -74,9 +76,10 @@ export class LocalTagStore {
    * encoded tags are too large, or if the change would return a stopping member to rotation.
    */
   async update(set: Tags, remove: readonly string[]): Promise<void> {
-    const { file, onUpdate } = this.#deps;
+    const { file, onUpdate, writesSynchronously } = this.#deps;
     if (file !== "") {
-      await this.#enqueue(() => this.#saveAndStore(set, remove));
+      if (writesSynchronously) this.#saveAndStoreSync(set, remove);
+      else await this.#enqueue(() => this.#saveAndStore(set, remove));
       return await this.#broadcast();
     }
     this.#store(this.#computeUpdate(set, remove));
@@ -180,6 +183,13 @@ export class LocalTagStore {
       await writeTagsFile(file, this.#layers.persistent);
       throw error;
     }
+  }
+
+  #saveAndStoreSync(set: Tags, remove: readonly string[]): void {
+    const layers = this.#computeUpdate(set, remove);
+    this.#validate(layers);
+    writeTagsFileSync(this.#deps.file, layers.persistent);
+    this.#layers = layers;
   }
 
   #computeUpdate(set: Tags, remove: readonly string[]): TagLayers {

@@ -1,11 +1,11 @@
-import { existsSync } from "node:fs";
+import { existsSync, rmSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { getMemberServiceState, stateTagName } from "../../base/cluster/member.js";
 import { CoalescedTask } from "../../base/coalesced-task.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { formatSystemError } from "../../base/system-errors.js";
-import { replaceFile } from "../../system/replace-file.js";
+import { replaceFile, replaceFileSync } from "../../system/replace-file.js";
 import { withWriteSlot } from "../../system/write-slots.js";
 import type { Settings } from "../config/settings.js";
 
@@ -26,6 +26,7 @@ export class MaintenanceMarker {
   readonly #hasTagsFile: boolean;
   readonly #path: string | undefined;
   readonly #log: StructuredLogger;
+  readonly #writesSynchronously: boolean;
   readonly #write = new CoalescedTask(() => this.#updateFile());
   #exists: boolean;
   #shouldExist = false;
@@ -35,10 +36,12 @@ export class MaintenanceMarker {
     { snapshotPath, tags, tagsFile }: Pick<Settings, "snapshotPath" | "tags" | "tagsFile">,
     stateDir: string | undefined,
     log: StructuredLogger,
+    writesSynchronously = false,
   ) {
     this.#hasTagsFile = tagsFile !== "";
     this.#path = this.#hasTagsFile ? undefined : getMarkerPath(snapshotPath, stateDir);
     this.#log = log;
+    this.#writesSynchronously = writesSynchronously;
     this.#exists = this.#path !== undefined && existsSync(this.#path);
     this.#isConfigured = isInMaintenance(tags);
   }
@@ -63,7 +66,7 @@ export class MaintenanceMarker {
   update(tags: Tags, configured: Tags): Promise<void> {
     this.#isConfigured = isInMaintenance(configured);
     this.#shouldExist = isInMaintenance(tags) && !this.#isConfigured;
-    return this.#write.run();
+    return this.#writesSynchronously ? this.#updateFile() : this.#write.run();
   }
 
   async #updateFile(): Promise<void> {
@@ -71,14 +74,24 @@ export class MaintenanceMarker {
     const shouldExist = this.#shouldExist;
     if (path === undefined || shouldExist === this.#exists) return;
     try {
-      if (shouldExist) await replaceFile(path, markerText, "owner");
-      else await withWriteSlot(path, () => rm(path, { force: true }));
+      if (this.#writesSynchronously) writeMarkerSync(path, shouldExist);
+      else await writeMarker(path, shouldExist);
       this.#exists = shouldExist;
     } catch (error) {
       const fields = { file: path, reason: formatSystemError(error) };
       this.#log.error(fields, "failed to update the maintenance marker");
     }
   }
+}
+
+async function writeMarker(path: string, shouldExist: boolean): Promise<void> {
+  if (shouldExist) await replaceFile(path, markerText, "owner");
+  else await withWriteSlot(path, () => rm(path, { force: true }));
+}
+
+function writeMarkerSync(path: string, shouldExist: boolean): void {
+  if (shouldExist) replaceFileSync(path, markerText, "owner");
+  else rmSync(path, { force: true });
 }
 
 function getMarkerPath(snapshotPath: string, stateDir: string | undefined): string | undefined {
