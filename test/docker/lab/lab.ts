@@ -6,6 +6,8 @@ import { ComposeProject, replicaFilter } from "../support/project.js";
 export interface LabOptions {
   /** Name of the Compose file. */
   readonly file: string;
+  /** A copy of docker/lab to run instead. */
+  readonly directory?: string;
 }
 
 /**
@@ -16,15 +18,20 @@ export class Lab {
   readonly project: ComposeProject;
   #address = "";
 
-  constructor({ file }: LabOptions) {
-    this.project = new ComposeProject({ stack: "lab", file });
+  constructor(options: LabOptions) {
+    this.project = new ComposeProject({ stack: "lab", ...options });
   }
 
   /** Starts the stack as the README describes and waits until all web servers are in service. */
   async up(): Promise<void> {
-    await this.project.up();
-    this.#address = await this.project.address(await this.project.container("ha"));
+    await this.start();
     await this.waitForStatsPage();
+  }
+
+  /** Starts the given services, or all of them, without waiting for the web servers. */
+  async start(...services: string[]): Promise<void> {
+    await this.project.up(...services);
+    this.#address = await this.project.address(await this.project.container("ha"));
   }
 
   /** The proxy's client-facing address. */
