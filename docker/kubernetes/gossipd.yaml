@@ -49,6 +49,8 @@ spec:
           # Replace with your image, which must contain gossipd (see docs/guides/containers.md).
           image: example.org/web:1
           command: ["gossipd", "run", "--"]
+          # For a server with many workers, put "nice", "-n", "19" first, so that they cannot starve
+          # the agent.
           args: ["/app/server", "--port", "8080"]
           ports:
             - {name: http, containerPort: 8080}
@@ -85,8 +87,9 @@ spec:
               command: ["gossipd", "health", "-ready"]
             periodSeconds: 5
             timeoutSeconds: 5
+          # Half of each request is for the agent. Adjust the other half to your application.
           resources:
-            requests: {cpu: 50m, memory: 96Mi}
+            requests: {cpu: 100m, memory: 256Mi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -8,6 +8,7 @@ import {
 import { parseArguments } from "../../src/cli/argv.js";
 import { commandRegistry } from "../../src/cli/registry.js";
 import { readCodeBlocks } from "../support/docs/doc-pages.js";
+import { readReservedMebibytes } from "../support/docs/reserved-memory.js";
 
 const docker = new URL("../../docker/", import.meta.url);
 
@@ -111,6 +112,12 @@ describe("Kubernetes manifest", () => {
     expect(getPath(rules, 1, "ports", 0, "port")).toBe(targetPort);
     const containerPorts = getPath(container, "ports") as { name: string }[];
     expect(containerPorts.map(({ name }) => name)).toContain(targetPort);
+  });
+
+  test("requests the containers guide's memory for the agent, and as much for the application", () => {
+    expect(getPath(container, "resources", "requests", "memory")).toBe(
+      `${2 * readReservedMebibytes()}Mi`,
+    );
   });
 
   test("sets a termination grace period that covers drain, application stop and leave", () => {
