@@ -9,8 +9,21 @@ declare module "vitest" {
 }
 
 /** Reports the test as not run if the engine can neither limit nor measure a container's memory. */
-export async function requireMemoryController({ skip, task }: TestContext): Promise<void> {
-  if ((await docker("info", "--format", "{{.MemoryLimit}}")) !== "false") return;
-  task.meta.notRun = "the machine does not delegate the memory cgroup controller to Docker";
+export async function requireMemoryController(context: TestContext): Promise<void> {
+  await requireController(context, "memory", "MemoryLimit");
+}
+
+/** Reports the test as not run if the engine cannot limit a container's CPU time. */
+export async function requireCpuController(context: TestContext): Promise<void> {
+  await requireController(context, "cpu", "CPUCfsQuota");
+}
+
+async function requireController(
+  { skip, task }: TestContext,
+  controller: string,
+  infoField: string,
+): Promise<void> {
+  if ((await docker("info", "--format", `{{.${infoField}}}`)) !== "false") return;
+  task.meta.notRun = `the machine does not delegate the ${controller} cgroup controller to Docker`;
   skip(task.meta.notRun);
 }
