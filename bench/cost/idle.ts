@@ -7,9 +7,11 @@ import { type Host, Network } from "../../test/traffic/support/network.js";
 import { readCpuMillis, readMemory } from "../peers/proc.js";
 import { median } from "../statistics.js";
 import { install } from "./installation.js";
+import { ReadmeSite } from "./readme-site.js";
 
 export const idleUsage = `  idle [--node 24] [--seconds 120]
-      Measure the CPU time of idle agents beside Serf's, also on hosts with 500 interfaces.
+      Measure the CPU time of idle agents beside Serf's, also on hosts with 500 interfaces, and
+      as web servers behind the README's HAProxy.
 `;
 
 const clusterSize = 5;
@@ -19,11 +21,14 @@ const warmUpMillis = 60_000;
 interface Row {
   readonly title: string;
   readonly agents: readonly ManagedProcess[];
+  /** The title of the row that has the same program's plain agents. */
+  readonly baseline: string;
 }
 
 /**
  * Runs a cluster of each program at the same time, with a network namespace for each agent. In each
- * cluster, two of the five hosts have as many interfaces as a container host.
+ * cluster, two of the five hosts have as many interfaces as a container host. Each installation of
+ * gossipd also runs the README's site, as a second cluster of the same size.
  */
 export async function benchIdle(args: readonly string[]): Promise<void> {
   const { values } = parseArgs({
@@ -38,30 +43,38 @@ export async function benchIdle(args: readonly string[]): Promise<void> {
   exitOnSignals();
   const archive = await install(values.node, "image");
   process.on("exit", () => archive.remove());
-  const rows = [
-    ...(await startCluster("Serf", "serf")),
-    ...(await startCluster(`npm package (Node.js ${process.versions.node})`, gossipdBin)),
-    ...(await startCluster(`archive (Node.js ${values.node})`, archive.gossipd)),
+  const installations = [
+    { title: `npm package (Node.js ${process.versions.node})`, program: gossipdBin },
+    { title: `archive (Node.js ${values.node})`, program: archive.gossipd },
   ];
+  const rows = await startCluster("Serf", "serf");
+  const sites: ReadmeSite[] = [];
   try {
+    for (const { program, title } of installations) {
+      rows.push(...(await startCluster(title, program)));
+      const site = new ReadmeSite(createNetwork());
+      sites.push(site);
+      const agents = await site.start(program);
+      rows.push({ title: `${title}, README's web server`, agents, baseline: title });
+    }
     await pause(warmUpMillis);
     const results = await Promise.all(rows.map((row) => measure(row, seconds)));
-    process.stdout.write("| Agent | CPU, ms/s | × Serf | × plain host | Memory, MiB |\n");
+    process.stdout.write("| Agent | CPU, ms/s | × Serf | × plain agent | Memory, MiB |\n");
     process.stdout.write("| --- | ---: | ---: | ---: | ---: |\n");
-    for (const [index, { cpu, memory, title }] of results.entries()) {
-      const baselines = [results[0], results[index - (index % 3)]];
+    for (const { baseline, cpu, memory, title } of results) {
+      const baselines = [results[0], results.find((result) => result.title === baseline)];
       const figures = [cpu, ...baselines.map((base) => cpu / (base?.cpu ?? Number.NaN)), memory];
       process.stdout.write(`| ${title} | ${figures.map((n) => n.toFixed(2)).join(" | ")} |\n`);
     }
   } finally {
+    await Promise.all(sites.map((site) => site.stop()));
     await Promise.all(rows.flatMap(({ agents }) => agents.map((agent) => agent.kill())));
   }
 }
 
 /** Returns three rows, the first of which has the agents on plain hosts. */
 async function startCluster(title: string, program: string): Promise<Row[]> {
-  const network = new Network(clusterSize);
-  process.on("exit", () => network.remove());
+  const network = createNetwork();
   const agents: ManagedProcess[] = [];
   for (const [index, host] of network.hosts.entries()) {
     if (index < 2) addInterfaces(host);
@@ -72,10 +85,16 @@ async function startCluster(title: string, program: string): Promise<Row[]> {
   }
   const crowded = `${title}, ${extraInterfaces} interfaces`;
   return [
-    { title, agents: agents.slice(2) },
-    { title: `${crowded}, fixed address`, agents: agents.slice(0, 1) },
-    { title: `${crowded}, automatic address`, agents: agents.slice(1, 2) },
+    { title, agents: agents.slice(2), baseline: title },
+    { title: `${crowded}, fixed address`, agents: agents.slice(0, 1), baseline: title },
+    { title: `${crowded}, automatic address`, agents: agents.slice(1, 2), baseline: title },
   ];
+}
+
+function createNetwork(): Network {
+  const network = new Network(clusterSize);
+  process.on("exit", () => network.remove());
+  return network;
 }
 
 function addInterfaces({ within: [program = "", ...args] }: Host): void {
@@ -86,13 +105,11 @@ function addInterfaces({ within: [program = "", ...args] }: Host): void {
   execFileSync(program, [...args, "ip", "-batch", "-"], { input: pairs.join("") });
 }
 
-async function measure(
-  { agents, title }: Row,
-  seconds: number,
-): Promise<{ title: string; cpu: number; memory: number }> {
+async function measure(row: Row, seconds: number): Promise<Row & { cpu: number; memory: number }> {
+  const { agents } = row;
   const readTotal = (): number => agents.reduce((sum, { pid }) => sum + readCpuMillis(pid), 0);
   const before = readTotal();
   await pause(seconds * 1_000);
   const cpu = (readTotal() - before) / seconds / agents.length;
-  return { title, cpu, memory: median(agents.map(({ pid }) => readMemory(pid).dirty)) };
+  return { ...row, cpu, memory: median(agents.map(({ pid }) => readMemory(pid).dirty)) };
 }
