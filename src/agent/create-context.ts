@@ -306,11 +306,15 @@ function createLocalNode(
   const starvation = new StarvationDetector({ log, now: monotonicNow, hasApplication });
   const loop = new EventLoopMonitor(config.timing.probeTimeout, (stall) => {
     history.record({ kind: "stalled", node: serf.local.name, ...stall });
-    starvation.recordStall(stall);
   });
   const driver = new SerfDriver(serf, {
     ...sockets,
-    onTimer: (at, delay) => loop.recordTimer(at, delay),
+    onTimer: (at, delay) => {
+      const how = loop.recordTimer(at, delay);
+      // An embedded agent also pauses whenever its program makes a blocking call.
+      if (how !== undefined && ownsProcess)
+        starvation.recordStall({ how, took: Math.round(delay) });
+    },
     onEvent: (event) => outputs.emit("event", event),
     onRecord: (record) => {
       const startedAt = performance.now();

@@ -72,10 +72,13 @@ export class EventLoopMonitor {
     return { p50: percentile(0.5), p99: percentile(0.99), max: percentile(1) };
   }
 
-  /** Records that a timer fired at `at`, which was `delay` after it was due. */
-  recordTimer(at: Instant, delay: Millis): void {
+  /**
+   * Records that a timer fired at `at`, which was `delay` after it was due. If that delay is a stall,
+   * returns its kind, even if the report is suppressed.
+   */
+  recordTimer(at: Instant, delay: Millis): "busy" | "paused" | undefined {
     const previous = this.#previous;
-    if (delay < this.#stallThreshold && at - previous.at < minSampleInterval) return;
+    if (delay < this.#stallThreshold && at - previous.at < minSampleInterval) return undefined;
     const reading = this.#readClocks();
     this.#previous = reading;
     this.#samples.push({ at, delay });
@@ -84,8 +87,12 @@ export class EventLoopMonitor {
     const jump = Math.abs(reading.wall - previous.wall - elapsed);
     if (delay >= this.#stallThreshold) {
       const isBusy = reading.cpuTime - previous.cpuTime >= delay / 2;
-      this.#reportStall(reading.at, isBusy ? "busy" : "paused", delay);
-    } else if (jump >= clockJumpThreshold) this.#onStall({ how: "clock", took: Math.round(jump) });
+      const cause = isBusy ? "busy" : "paused";
+      this.#reportStall(reading.at, cause, delay);
+      return cause;
+    }
+    if (jump >= clockJumpThreshold) this.#onStall({ how: "clock", took: Math.round(jump) });
+    return undefined;
   }
 
   #reportStall(at: Instant, cause: "busy" | "paused", delay: Millis): void {

@@ -7,6 +7,9 @@ import { type Starvation, starvationSummary, suggestMoreCpu } from "../../observ
 /** Stalls are ignored for this long, because an application often takes all CPU time as it starts. */
 const startupGrace: Millis = seconds(15);
 
+/** A CPU quota causes shorter stalls even if the agent gets its share, and they fail no probe. */
+const minStallLength: Millis = seconds(1);
+
 /** Stalls that are closer together than this count as one, because they have the same cause. */
 const minStallGap: Millis = seconds(5);
 
@@ -52,7 +55,7 @@ export class StarvationDetector {
     const { hasApplication, log, now } = this.#deps;
     const at = now();
     // A busy process did get the CPU, and a clock jump says nothing about it.
-    if (how !== "paused" || at < this.#ignoreUntil) return;
+    if (how !== "paused" || took < minStallLength || at < this.#ignoreUntil) return;
     this.#ignoreUntil = at + minStallGap;
     this.#stalls = [...this.#stalls.filter((stall) => at - stall.at < stallWindow), { at, took }];
     if (this.#stalls.length < minStalls) return;

@@ -10,7 +10,7 @@ test("warns in the log and in doctor if the agent is paused again and again", as
   await agent.waitForState("ready");
   const pauseAndCheck = async () => {
     agent.signal("SIGSTOP");
-    await sleep(1_500);
+    await sleep(2_500);
     agent.signal("SIGCONT");
     return agent.stderr.includes("lack of CPU");
   };

@@ -87,3 +87,10 @@ test("skips timers that follow each other closely, unless they show a stall", ()
   tick({ late: 300 });
   expect(stalls).toEqual([{ how: "paused", took: 300 }]);
 });
+
+test("returns the kind of a stall whose report is suppressed", () => {
+  const { monitor, stalls, tick } = createMonitor();
+  tick({ late: 9_000 });
+  expect(monitor.recordTimer(11_000, 1_500)).toBe("paused");
+  expect(stalls).toHaveLength(1);
+});

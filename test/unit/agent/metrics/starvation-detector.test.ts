@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { StarvationDetector } from "../../../../src/agent/metrics/starvation-detector.js";
 
 /** Reports a stall that ends at each of `times`, in seconds since the agent's start. */
-function play(times, { how = "paused", hasApplication = false } = {}) {
+function play(times, { how = "paused", hasApplication = false, took = 1_000 } = {}) {
   const clock = { seconds: 0 };
   const warnings = [];
   const log = { warn: (fields) => warnings.push({ at: clock.seconds, ...fields }) };
@@ -13,7 +13,7 @@ function play(times, { how = "paused", hasApplication = false } = {}) {
   });
   for (const [index, time] of times.entries()) {
     clock.seconds = time;
-    detector.recordStall({ how, took: index === 1 ? 900 : 400 });
+    detector.recordStall({ how, took: index === 1 ? 3_000 : took });
   }
   return { clock, detector, warnings };
 }
@@ -43,7 +43,11 @@ test.for([true, false])("suggests nice only if there is an application: %s", (ha
 test("reports a starvation for ten minutes after its last stall", () => {
   const { clock, detector } = play([100, 110, 120, 130]);
   clock.seconds = 729;
-  expect(detector.recent).toEqual({ ageMillis: 599_000, longestStallMillis: 900 });
+  expect(detector.recent).toEqual({ ageMillis: 599_000, longestStallMillis: 3_000 });
   clock.seconds = 730;
   expect(detector.recent).toBeUndefined();
+});
+
+test("ignores stalls of less than a second", () => {
+  expect(play([100, 110, 120, 130], { took: 999 }).warnings).toEqual([]);
 });
