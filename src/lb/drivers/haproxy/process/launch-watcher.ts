@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from "node:util";
 import { type Instant, minutes } from "../../../../base/units.js";
 import { findByInnerPid } from "../../../../system/namespaces.js";
 import { findUntrustedOwner } from "../../../../system/trust.js";
+import { omitDeletedDirectory } from "../../../../system/working-directory.js";
 import { CachedFile } from "../../../file/disk.js";
 import { ProcessLocator } from "../../shared/process-locator.js";
 import {
@@ -71,7 +72,9 @@ export class HaproxyLaunchWatcher {
 
   /** How to run `haproxy -c` with the flags, directory, environment and user of the last launch. */
   get validator() {
-    const { directory: cwd, flags, program, runAs: user, variables: env } = this.launch;
+    const { directory, flags, program, runAs: user, variables: env } = this.launch;
+    // HAProxy rejects every configuration if its working directory has been deleted.
+    const cwd = omitDeletedDirectory(directory) ?? "/";
     const binary = this.#binary ?? program ?? "haproxy";
     return { binary, args: ["-c", ...flags], options: { cwd, env, user } };
   }
