@@ -1,4 +1,5 @@
 import { basename } from "node:path";
+import { setLruEntry } from "../../../base/collections.js";
 import { OperatorError } from "../../../base/errors.js";
 import type { Instant } from "../../../base/units.js";
 import { hasListeningSocket } from "../../../system/listening-sockets.js";
@@ -17,6 +18,14 @@ import { filterAsync, type Process } from "./reload-evidence.js";
 
 export type ProcessFilter = (process: Process) => Promise<boolean>;
 
+const maxCachedHolders = 1_024;
+
+/**
+ * The programs behind the connections that have held up drains. A drain is retried every few seconds,
+ * and a lookup can read every descriptor of a busy proxy.
+ */
+const holdersByInode = new Map<SocketTableRow["inode"], SocketHolder>();
+
 /**
  * Returns the other processes of this network namespace as one worker, because a proxy may reload in
  * place. Only their connections to servers are known, and they are never closed. With `proxyPids`, the
@@ -30,7 +39,10 @@ export function openConnectedProcesses(proxyPids?: readonly number[]): OldWorker
     (proxyPids && (await listTcpConnections(proxyPids))) ?? (await listForeignConnections());
   const identifyHolder = async (server: WorkerServer): Promise<SocketHolder | undefined> => {
     const [connection] = filterConnectionsTo((await scan?.result) ?? [], server);
-    return connection && (await describeSocketHolder(connection));
+    if (connection === undefined) return undefined;
+    const holder = holdersByInode.get(connection.inode) ?? (await describeSocketHolder(connection));
+    setLruEntry(holdersByInode, connection.inode, holder, maxCachedHolders);
+    return holder;
   };
   const no = (): boolean => false;
   return {
