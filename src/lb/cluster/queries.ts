@@ -145,11 +145,23 @@ function formatDrainResponse(
     warning: line.warning && truncate(line.warning, maxDrainTextLength),
   }));
   // The caller needs a line from every balancer, so drop the details that decide nothing first.
-  const brief = sorted.map(({ reason, emptied, closed, paused, warning, ...essentials }) => ({
+  const withoutAdvice = mapDrainingWarnings(lines, (warning) => warning.split(";")[0]);
+  const withoutCause = mapDrainingWarnings(lines, () => undefined);
+  const brief = withoutCause.map(({ reason, emptied, closed, paused, warning, ...essentials }) => ({
     ...essentials,
     warning: warning && truncate(warning, minTextLength),
   }));
-  return serializeLines([lines, brief], maxBytes);
+  return serializeLines([lines, withoutAdvice, withoutCause, brief], maxBytes);
+}
+
+/** Replaces the warnings that explain why a drain has not finished. */
+function mapDrainingWarnings(
+  lines: readonly DrainResponse[],
+  replace: (warning: string) => string | undefined,
+): DrainResponse[] {
+  return lines.map((line) =>
+    line.state === "draining" && line.warning ? { ...line, warning: replace(line.warning) } : line,
+  );
 }
 
 function formatStatusResponse(
