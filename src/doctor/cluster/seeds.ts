@@ -60,9 +60,11 @@ function checkSeed({ error, seed, targets }: SeedProbe, agent: JoiningAgent): re
     });
   }
   // The probes are not sent from the bind address, so they succeed even if it is a loopback address.
-  const remote = targets.find(({ ip }) => isRemoteHost(ip));
-  if (remote !== undefined && agent.bound !== undefined && isLoopbackHost(agent.bound))
-    return reportLoopbackAgent("-bind", agent.bound, `the seed at ${remote.reach.address}`);
+  if (agent.bound !== undefined && isLoopbackHost(agent.bound)) {
+    const remote = targets.find(({ ip }) => isRemoteHost(ip));
+    if (remote !== undefined)
+      return reportLoopbackAgent("-bind", agent.bound, `the seed at ${remote.reach.address}`);
+  }
   for (const target of targets) checkSeedAddress(target, agent, findings);
   return findings.all;
 }
