@@ -167,6 +167,21 @@ test("keeps the verdicts of all balancers when their reasons do not fit in an lb
   );
 });
 
+test.for([
+  [4, "prometheus (PID 812) is still connected to 10.0.0.2:8080"],
+  [7, undefined],
+])("shortens the cause of a failed drain before other fields of %i balancers", ([count, kept]) => {
+  const balancers = new FakeLoadBalancer();
+  const warning = `prometheus (PID 812) is still connected to 10.0.0.2:8080; ${"x".repeat(200)}`;
+  const line = { node: "", state: "draining", inUse: 1, emptied: ["web"], warning };
+  for (let index = 0; index < count; index++)
+    balancers.drainResponses.push({ ...line, balancer: `edge${index}` });
+  const responses = parseDrainResponses(bytes(balancers.query("lb-drained", "web1")));
+  expect(responses.map((it) => [it.emptied, it.warning])).toEqual(
+    Array(count).fill([["web"], kept]),
+  );
+});
+
 test.for([2, 200])("lists all of %i missing members in an lb-status response, or none", (count) => {
   const nodes = Array.from({ length: count }, (_, index) => `web${index}`);
   const unserved = nodes.map(
