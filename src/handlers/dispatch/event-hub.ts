@@ -237,7 +237,7 @@ export class EventHub {
   async #waitForUserEvents(): Promise<Millis> {
     const { now, schedule } = this.#ctx;
     const startedAt = now();
-    await resolvesWithin(userEventGrace, this.#scheduler.waitForUserEventsToStart(), schedule);
+    await resolvesWithin(userEventGrace, this.#scheduler.startRemainingUserEvents(), schedule);
     return now() - startedAt;
   }
 

@@ -63,6 +63,7 @@ export class Scheduler {
   /** The earliest future time for which the last search has found something waiting. */
   #wakeAt: Instant = blocked;
   #cancelTimer: () => void = () => {};
+  /** Set by {@link startRemainingUserEvents}. */
   #onUserEventsStarted: (() => void) | undefined;
   #state: "idle" | "woken" | "stopped" = "idle";
 
@@ -83,8 +84,12 @@ export class Scheduler {
     queueMicrotask(() => this.#step());
   }
 
-  /** Resolves after the next step that leaves no user event queued. Supports one caller at a time. */
-  waitForUserEventsToStart(): Promise<void> {
+  /**
+   * Prepares for {@link stop}, and resolves when no user event is queued. Nothing else starts from now
+   * on, because it would delay the user events and could be terminated halfway by the shutdown.
+   */
+  startRemainingUserEvents(): Promise<void> {
+    this.wake();
     return new Promise((resolve) => {
       this.#onUserEventsStarted = resolve;
     });
@@ -151,7 +156,9 @@ export class Scheduler {
     const isPausing = !this.#checkDue(this.#pauseEnds.get(group) ?? immediately, now);
     if (isPausing && !messagesAndReruns.some(isMessage)) return undefined;
 
+    const isStopping = this.#onUserEventsStarted !== undefined;
     const isReady = (delivery: Delivery): boolean =>
+      (!isStopping || delivery.type === "user") &&
       idle.includes(delivery.handler) &&
       delivery.state !== "running" &&
       this.#checkDue(getRetryTime(this.#ctx, delivery), now) &&

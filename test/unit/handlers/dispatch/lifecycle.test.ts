@@ -220,6 +220,22 @@ describe("a shutdown after a leave", () => {
     ]);
   });
 
+  test("starts a user event instead of an older member event of the same script", async () => {
+    const site = createManualHub("handle");
+    await site.send(change("join", "x"));
+    await site.send(change("join", "y"), userEvent("1"));
+    stop(site);
+    expect(await site.finish("handle")).toEqual(["handle user 1"]);
+  });
+
+  test("starts no member handler while it waits", async () => {
+    const site = createManualHub("user=fetch", "user=activate", "member-join=add");
+    await site.send(userEvent("1"));
+    site.hub.dispatch(change("join", "x"));
+    stop(site);
+    expect(await site.advance(1_000)).toEqual([]);
+  });
+
   test("waits neither for a retry nor for a member event", async () => {
     const site = createManualHub("retry:user=deploy", "member-join=add");
     await site.send(userEvent("1"), change("join", "x"));
