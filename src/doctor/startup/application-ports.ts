@@ -1,5 +1,5 @@
 import { isIP, isIPv6 } from "node:net";
-import { formatHostPort } from "../../base/cluster/address.js";
+import { formatHostPort, formatIp } from "../../base/cluster/address.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { ApplicationReadinessCheck, ApplicationStatus } from "../../observe/agent-setup.js";
 import { classifySocketError } from "../../observe/reachability.js";
@@ -9,6 +9,7 @@ import {
   listProcessTreeListeners,
 } from "../../system/listening-sockets.js";
 import { tryConnect } from "../../system/probe.js";
+import { isLoopbackHost } from "../cluster/loopback.js";
 import { getServiceIp, isServiceBehindNat, type ServiceMember } from "../cluster/nat.js";
 import type { Finding, RemediationStep } from "../finding.js";
 import { type FindingCollector, type FindingDetails, quotePath } from "../finding.js";
@@ -86,10 +87,10 @@ export async function checkListeningPorts(
       );
     } else if (listens === "loopback") {
       // A port that only a readiness check uses can be private.
-      const isServicePort = tag === undefined || port === tag;
-      // In a cluster on one machine, load balancers connect to the loopback address.
+      if (tag !== undefined && port !== tag) continue;
       const isOnServiceIp = sockets.some((socket) => socket.port === port && socket.ip === ip);
-      if (isServicePort && !isOnServiceIp) reportLoopbackOnly([port], wildcard, findings);
+      if (member !== undefined && isOnServiceIp) checkLoopbackServiceIp(member, port, findings);
+      else reportLoopbackOnly([port], wildcard, findings);
     } else if (port === tag && member !== undefined && !isBehindNat) {
       await checkAddressFamily(member, port, sockets, findings);
     }
@@ -185,6 +186,23 @@ function checkPublishedPort(
 
 function listPorts(sockets: readonly ListeningSocket[]): readonly number[] {
   return [...new Set(sockets.map(({ port }) => port))].sort((a, b) => a - b);
+}
+
+/** Checks a member that tells load balancers to connect to the loopback address of its application. */
+function checkLoopbackServiceIp(
+  member: ServiceMember,
+  port: number,
+  findings: FindingCollector,
+): void {
+  const memberIp = formatIp(member.address.ip);
+  // The whole cluster is on this host.
+  if (isLoopbackHost(memberIp)) return;
+  findings.warn(
+    `listening on port ${port} on loopback only, so only load balancers on this host can reach it`,
+    {
+      remedy: `if there are others, remove the lb_addr tag and bind the application to ${getWildcardAddress(memberIp)}`,
+    },
+  );
 }
 
 function reportLoopbackOnly(

@@ -190,12 +190,16 @@ test("names the address of an application that a check on loopback cannot reach,
   expect(report).toContain(`use ${ip}:${port} in the readiness check`);
 });
 
-test.for([{ advertised: "127.0.0.1" }, { advertised: externalIp, lbAddr: "127.0.0.1" }])(
-  "with %j, accepts an application that listens only on 127.0.0.1",
-  async (addresses) => {
+test.for([
+  [{ advertised: "127.0.0.1" }, "ok"],
+  [{ advertised: externalIp, lbAddr: "127.0.0.1" }, "warn"],
+])(
+  "with %j, an application that listens only on 127.0.0.1 gets %s",
+  async ([addresses, result]) => {
     const { child, port } = await spawnListener("127.0.0.1");
     const ready = { phase: "running", pid: child.pid, isReady: true };
-    expect(formatProblems(await runCheck(ready, port, addresses))).toBe("");
+    const [finding] = await runCheck(ready, port, addresses);
+    expect(finding.result).toBe(result);
   },
 );
 
