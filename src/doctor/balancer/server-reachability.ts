@@ -2,6 +2,7 @@ import { lookup } from "node:dns/promises";
 import type { Socket } from "node:net";
 import { formatHostPort, formatIp, normalizeIp } from "../../base/cluster/address.js";
 import type { Member } from "../../base/cluster/member.js";
+import { runIgnoringOperatorError } from "../../base/errors.js";
 import {
   type AddressFamily,
   classifySocketError,
@@ -209,7 +210,9 @@ async function reportRefused(context: ServerCheckContext): Promise<readonly Find
     findings.fail(formatNotListening(port), { cause });
     return findings.addAll(await applications.reportOnce(node));
   }
-  if (!isRemoteHost(ip) && listeners !== undefined) return reportLocalRefused(context, listeners);
+  // A sandbox can forbid listing the interfaces. The server's agent can still be asked.
+  const isLocal = runIgnoringOperatorError(() => !isRemoteHost(ip)) ?? false;
+  if (isLocal && listeners !== undefined) return reportLocalRefused(context, listeners);
   const state = node === undefined ? undefined : await context.peers?.queryPortState(node, port);
   if (node !== undefined && state?.listens === "loopback") {
     const summary = `connection refused: the service on ${node} listens on port ${port} on loopback only`;
