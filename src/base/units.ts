@@ -12,6 +12,8 @@ export type Instant = number;
 /** Raw bytes. The receiver takes ownership unless the function documents otherwise. */
 export type Bytes = Uint8Array;
 
+export const bytesPerMiB = 1_048_576;
+
 export const seconds = (count: number): Millis => count * 1_000;
 export const minutes = (count: number): Millis => count * 60_000;
 export const hours = (count: number): Millis => count * 3_600_000;

@@ -1,4 +1,4 @@
-const bytesPerMiB = 1024 * 1024;
+import { bytesPerMiB } from "../../base/units.js";
 
 /** Below this limit, the kernel kills the agent, or evicts its code until peers declare it failed. */
 const minLimitBytes = 64 * bytesPerMiB;
