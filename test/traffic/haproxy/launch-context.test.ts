@@ -1,6 +1,6 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, mkdirSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, rmdirSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { getPoolServerDefaults } from "../../../src/lb/drivers/haproxy/config/declared-servers.js";
@@ -91,4 +91,17 @@ ${markers}`;
   await validateHaproxyConfig(watcher, "haproxy", file, 30_000);
   writeFileSync(file, `${backend}.warning "-dW makes this an error"\n`);
   await expect(validateHaproxyConfig(watcher, "haproxy", file, 30_000)).rejects.toThrow("rejected");
+});
+
+testWithHaproxy("validates although the agent's working directory has been deleted", async () => {
+  const root = tempDir({ "haproxy.cfg": `${main}backend web\n${markers}` });
+  const [file, release] = ["haproxy.cfg", "release"].map((name) => join(root, name));
+  const original = process.cwd();
+  onTestFinished(() => process.chdir(original));
+  mkdirSync(release);
+  process.chdir(release);
+  rmdirSync(release);
+  const watcher = new HaproxyLaunchWatcher(file, () => performance.now());
+  await watcher.refresh();
+  await expect(validateHaproxyConfig(watcher, "haproxy", file, 30_000)).resolves.toBeUndefined();
 });

@@ -1,5 +1,7 @@
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { EventLoopMonitor } from "../../../../src/agent/metrics/event-loop-monitor.js";
 import { StarvationDetector } from "../../../../src/agent/metrics/starvation-detector.js";
+import { startEmbeddedAgent } from "../../../support/agent/embedded-agent.js";
 
 /** Reports a stall that ends at each of `times`, in seconds since the agent's start. */
 function play(times, { how = "paused", hasApplication = false, took = 1_000 } = {}) {
@@ -50,4 +52,13 @@ test("reports a starvation for ten minutes after its last stall", () => {
 
 test("ignores stalls of less than a second", () => {
   expect(play([100, 110, 120, 130], { took: 999 }).warnings).toEqual([]);
+});
+
+test("ignores the pauses of an embedded agent, whose program may make blocking calls", async () => {
+  const recordTimer = vi.spyOn(EventLoopMonitor.prototype, "recordTimer").mockReturnValue("paused");
+  const recordStall = vi.spyOn(StarvationDetector.prototype, "recordStall");
+  onTestFinished(() => void vi.restoreAllMocks());
+  await startEmbeddedAgent();
+  await expect.poll(() => recordTimer.mock.calls.length).toBeGreaterThan(0);
+  expect(recordStall).not.toHaveBeenCalled();
 });

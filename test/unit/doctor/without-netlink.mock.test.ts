@@ -1,0 +1,38 @@
+import { expect, test, vi } from "vitest";
+import { OperatorError } from "../../../src/base/errors.js";
+import { checkServers } from "../../../src/doctor/balancer/server-reachability.js";
+import { checkSeeds } from "../../../src/doctor/cluster/seeds.js";
+import { ApplicationProblemCache } from "../../../src/doctor/peer-client.js";
+import { createMember } from "../../support/members.js";
+import { formatProblems } from "./helpers.js";
+
+vi.mock("../../../src/system/network-interfaces.js", () => ({
+  readInterfaces() {
+    throw new OperatorError("AF_NETLINK sockets are not permitted");
+  },
+}));
+
+// A remote host that refuses connections cannot be set up without privileges.
+vi.mock("../../../src/system/probe.js", () => ({
+  probeSocket: () => Promise.reject(Object.assign(new Error("refused"), { code: "ECONNREFUSED" })),
+}));
+
+const ip = "203.0.113.77";
+
+test("accepts a remote seed although the interfaces cannot be listed", () => {
+  const reach = { address: `${ip}:7946`, tcp: "answers", udp: "answers" };
+  const probe = { seed: ip, error: null, targets: [{ ip, port: 7_946, reach }] };
+  const agent = { encrypted: false, bound: "203.0.113.78:7946" };
+  expect(checkSeeds([probe], agent)).toMatchObject([{ result: "ok" }]);
+});
+
+test("explains a refused connection although the interfaces cannot be listed", async () => {
+  const server = { name: "web1", location: "x.cfg", isManaged: true, host: ip, port: 8_080 };
+  const [findings] = await checkServers([server], {
+    members: [createMember("web1", { ip })],
+    peers: { queryPortState: async (_node, port) => ({ port, others: [], listens: "loopback" }) },
+    applications: new ApplicationProblemCache(undefined),
+    reservedPorts: new Set(),
+  });
+  expect(formatProblems(findings)).toContain("on web1 listens on port 8080 on loopback only");
+});
