@@ -251,7 +251,10 @@ export class Agent {
     this.#drain.stop();
     this.#abortLeave();
     this.#notifyLeave();
-    if (serf.state !== "left") {
+    if (serf.state === "left") {
+      // Gossip continues for the handlers that are still running, but no further one would start.
+      driver.dispatch((at) => serf.stopDeliveringUserEvents(at));
+    } else {
       logs.forComponent("serf").warn({}, "Shutdown without a Leave");
       // Stop gossiping before waiting for handlers, so that peers detect the failure without delay.
       await driver.stop();

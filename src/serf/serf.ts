@@ -248,6 +248,14 @@ export class Serf {
   }
 
   /**
+   * Prepares for a shutdown. Later user events are still gossiped, but neither delivered nor recorded
+   * in the snapshot, so the node gets them after a restart.
+   */
+  stopDeliveringUserEvents(now: Instant): void {
+    this.#enter(now).userEvents.stopDelivering(now);
+  }
+
+  /**
    * Sends a query, which the local node also receives. `listener` is never called
    * synchronously. Throws {@link OperatorError} if the query is too large or has a reserved name.
    */

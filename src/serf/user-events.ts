@@ -55,6 +55,7 @@ export class UserEventManager {
   readonly recent: DedupBuffer<BufferedEvent>;
   readonly coalescer: UserEventCoalescer;
   readonly cutoff: EventCutoff;
+  #isDelivering = true;
 
   constructor(ctx: UserEventDeps) {
     this.#ctx = ctx;
@@ -119,6 +120,13 @@ export class UserEventManager {
     if (this.cutoff.hasMerged) this.#ctx.recorder?.confirmEventClock();
   }
 
+  /** Implements {@link Serf.stopDeliveringUserEvents}. */
+  stopDelivering(now: Instant): void {
+    this.#isDelivering = false;
+    // The snapshot already has the events that are being coalesced.
+    this.coalescer.flush(now);
+  }
+
   /** Returns the event buffer in push/pull format, with one slot per Lamport time. */
   slots(): (UserEventSlot | undefined)[] {
     const { config, localState } = this.#ctx;
@@ -168,6 +176,7 @@ export class UserEventManager {
   }
 
   #deliver(now: Instant, { ltime, name, payload, coalesce }: UserEventMessage): void {
+    if (!this.#isDelivering) return;
     const { counters, meter, recorder } = this.#ctx;
     counters.userEvents += 1;
     recorder?.witness("event-clock", ltime);

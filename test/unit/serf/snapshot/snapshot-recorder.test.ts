@@ -141,6 +141,19 @@ test("records nothing but the member and event clocks after the local node leave
   expect(takeLines(local)).toEqual(["event-clock: 9", "clock: 1"]);
 });
 
+test("delivers exactly the recorded user events when delivery stops", () => {
+  const local = startRecording();
+  const event = { kind: "user-event", payload: undefined } as const;
+  local.receiveSerf({ ...event, ltime: 5, name: "coalesced", coalesce: true });
+  local.serf.stopDeliveringUserEvents(local.cluster.now);
+  local.receiveSerf({ ...event, ltime: 6, name: "remote", coalesce: false });
+  local.serf.userEvent(local.cluster.now, "local", text(""), false);
+  local.cluster.flush(local.node);
+  expect(local.node.events).toMatchObject([{ kind: "user", name: "coalesced" }]);
+  expect(takeLines(local)).toEqual(["event-clock: 5"]);
+  expect(local.serf.stats()).toMatchObject({ eventQueue: 3 });
+});
+
 test("delivers only user events that are newer than the snapshot", () => {
   const snapshot = { ...emptySnapshot, clock: 12, eventClock: 7, queryClock: 3 };
   const local = new SerfHarness({ snapshot, replay: true });
