@@ -42,6 +42,7 @@ export class Agent {
   #readyToLeave: Promise<void> | undefined;
   #drained: Promise<void> | undefined;
   #leaveBroadcast: Promise<void> | undefined;
+  #leaveKind: LeaveKind | undefined;
   #abortLeave: () => void = () => {};
   #isStopping = false;
   #stopped: Promise<void> | undefined;
@@ -221,6 +222,7 @@ export class Agent {
     const { history, driver, log, serf } = this.context;
     log.info({}, "requesting graceful leave from Serf");
     history.record({ kind: "leaving", node: serf.local.name });
+    this.#leaveKind = kind;
     return new Promise((resolve) => {
       this.#abortLeave = resolve;
       driver.dispatch((at) => serf.leave(at, resolve, kind));
@@ -251,16 +253,24 @@ export class Agent {
     this.#drain.stop();
     this.#abortLeave();
     this.#notifyLeave();
-    if (serf.state === "left") {
-      // Gossip continues for the handlers that are still running, but no further one would start.
-      driver.dispatch((at) => serf.stopDeliveringUserEvents(at));
-    } else {
+    if (serf.state !== "left") {
       logs.forComponent("serf").warn({}, "Shutdown without a Leave");
       // Stop gossiping before waiting for handlers, so that peers detect the failure without delay.
       await driver.stop();
+    } else if (this.#resumesFromSnapshot()) {
+      // Gossip continues while the stop waits for handlers. A user event that arrives meanwhile would
+      // be recorded as seen but not handled, so it is left to the next start.
+      driver.dispatch((at) => serf.stopDeliveringUserEvents(at));
     }
     await stopAll(this.#components);
     log.info({}, "shutdown complete");
+  }
+
+  /** Whether the next start after this leave delivers the user events that the snapshot lacks. */
+  #resumesFromSnapshot(): boolean {
+    const { plan, snapshot } = this.context;
+    if (snapshot === undefined) return false;
+    return this.#leaveKind === "restart" || plan.config.settings.rejoinAfterLeave;
   }
 }
 

@@ -249,7 +249,7 @@ export class Serf {
 
   /**
    * Prepares for a shutdown. Later user events are still gossiped, but neither delivered nor recorded
-   * in the snapshot, so the node gets them after a restart.
+   * in the snapshot, so a node that resumes from that snapshot still treats them as new.
    */
   stopDeliveringUserEvents(now: Instant): void {
     this.#enter(now).userEvents.stopDelivering(now);
