@@ -154,6 +154,23 @@ test("delivers exactly the recorded user events when delivery stops", () => {
   expect(local.serf.stats()).toMatchObject({ eventQueue: 3 });
 });
 
+test("leaves a late user event to the next start if an old event is skipped during the stop", () => {
+  const local = startRecording();
+  local.receiveAlive("peer", 2);
+  local.serf.stopDeliveringUserEvents(local.cluster.now);
+  const events = [
+    { ltime: 4, events: [{ name: "old", payload: undefined, age: 3_600_000 }] },
+    { ltime: 6, events: [{ name: "late", payload: undefined, age: 0 }] },
+  ];
+  const state = remoteState({ eventLtime: 7, events });
+  local.pushPull(state);
+
+  const restarted = new SerfHarness({ snapshot: local.node.snapshot });
+  restarted.pushPull(state, true);
+  expect(local.node.events.filter(({ kind }) => kind === "user")).toEqual([]);
+  expect(restarted.node.events).toMatchObject([{ kind: "user", name: "late" }]);
+});
+
 test("delivers only user events that are newer than the snapshot", () => {
   const snapshot = { ...emptySnapshot, clock: 12, eventClock: 7, queryClock: 3 };
   const local = new SerfHarness({ snapshot, replay: true });
