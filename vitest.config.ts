@@ -11,11 +11,11 @@ const nodeOnly = "test/{unit,process,tooling,releases}";
 /** Seeded simulations, fault sweeps and real timeouts, which take too much time for `npm test`. */
 const longTests = [`${nodeOnly}/**/*.long.test.ts`];
 
+/** These tests mock modules that `src` imports, which only works when they import the sources. */
+const mockingTests = [`${nodeOnly}/**/*.mock.test.ts`];
+
 /** Coverage is collected from the sources, so a coverage run does not use the compiler's output. */
 const measuresCoverage = process.argv.includes("--coverage");
-
-/** These tests mock modules that `src` imports, which only works when they import the sources. */
-const mockingTests = /\.mock(\.long)?\.test\.ts$/;
 
 /**
  * Resolves the tests' imports of `src` to the compiler's output, which saves a tenth of the run time.
@@ -26,9 +26,7 @@ const compiledSources: Plugin = {
   enforce: "pre",
   apply: () => !measuresCoverage,
   resolveId(source, importer = "") {
-    if (relative(root, importer).startsWith("src/") || mockingTests.test(importer)) {
-      return undefined;
-    }
+    if (relative(root, importer).startsWith("src/")) return undefined;
     const path = source.startsWith(".") ? relative(root, resolve(importer, "..", source)) : "";
     return /^src\/(?!page\/).*\.js$/.test(path) ? resolve(root, "dist", path) : undefined;
   },
@@ -43,17 +41,10 @@ const common = {
   expect: { poll: { timeout: 60_000 } },
 };
 
-/** Options of the projects that import the compiler's output. */
-const compiled = {
+/** Options of the projects that need nothing but Node.js. */
+const portable = {
   ...common,
-  setupFiles: [
-    "test/support/setup/mock-isolation.ts",
-    ...common.setupFiles,
-    "test/support/setup/loopback-skip.ts",
-  ],
-  // build.ts recompiles what has changed, for a test file that is run by hand.
-  globalSetup: ["test/support/setup/build.ts", "test/support/setup/loopback-notice.ts"],
-  server: { deps: { external: [/\/dist\//] } },
+  setupFiles: [...common.setupFiles, "test/support/setup/loopback-skip.ts"],
   // Many tests wait for child processes, so there are more workers than cores.
   maxWorkers: availableParallelism() + 2,
   env: {
@@ -62,6 +53,14 @@ const compiled = {
     // The developer may be running an agent on the default port.
     TEST_GOSSIP_PORT: "10946",
   },
+};
+
+/** Options of the projects that import the compiler's output. */
+const compiled = {
+  ...portable,
+  // build.ts recompiles what has changed, for a test file that is run by hand.
+  globalSetup: ["test/support/setup/build.ts", "test/support/setup/loopback-notice.ts"],
+  server: { deps: { external: [/\/dist\//] } },
   // A new process for each file would take as long as the tests themselves. In return, a test file
   // must not leave global state behind.
   isolate: false,
@@ -91,7 +90,16 @@ export default defineConfig({
           ...compiled,
           name: "fast",
           include: [`${nodeOnly}/**/*.test.ts`],
-          exclude: longTests,
+          exclude: [...longTests, ...mockingTests],
+        },
+      },
+      {
+        test: {
+          ...portable,
+          name: "mock",
+          include: mockingTests,
+          // A shared worker can give a file the mock of an earlier file, even after `vi.resetModules`.
+          isolate: true,
         },
       },
       {

@@ -1,5 +1,5 @@
 import { EventEmitter, once } from "node:events";
-import { afterAll, expect, test, vi } from "vitest";
+import { expect, test, vi } from "vitest";
 import { getHostAddresses } from "../../../src/agent/net/sockets/interfaces.js";
 import { DnsLookupSubprocess } from "../../../src/agent/net/sockets/lookup.js";
 import { OperatorError } from "../../../src/base/errors.js";
@@ -9,14 +9,6 @@ import { InterfaceAddressManager } from "../../../src/lb/vip/interface-address.j
 import { runReadinessChecks } from "../../../src/supervise/run-checks.js";
 import { spawnInForeground } from "../../../src/supervise/spawn-application.js";
 import { RecordedLog } from "../../support/recorded-log.js";
-
-// Test files share a module cache, so reset it before and after mocking.
-vi.hoisted(() => vi.resetModules());
-afterAll(() => {
-  vi.doUnmock("node:child_process");
-  vi.doUnmock("node:os");
-  vi.resetModules();
-});
 
 /**
  * Mimics Node.js when it runs out of file descriptors: `spawn` returns a child without pipes and

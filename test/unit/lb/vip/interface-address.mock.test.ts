@@ -1,15 +1,7 @@
-import { afterAll, expect, test, vi } from "vitest";
+import { expect, test, vi } from "vitest";
 import type { VirtualIpConfig } from "../../../../src/lb/config/config.js";
 import { InterfaceAddressManager } from "../../../../src/lb/vip/interface-address.js";
 import { RecordedLog } from "../../../support/recorded-log.js";
-
-// Test files share a module cache, so reset it before and after mocking.
-vi.hoisted(() => vi.resetModules());
-afterAll(() => {
-  vi.doUnmock("../../../../src/lb/drivers/shared/run-program.js");
-  vi.doUnmock("node:os");
-  vi.resetModules();
-});
 
 /** Mocks an `ip` command that succeeds without changing anything. */
 vi.mock("../../../../src/lb/drivers/shared/run-program.js", () => ({

@@ -1,12 +1,5 @@
-import { afterAll, expect, test, vi } from "vitest";
+import { expect, test, vi } from "vitest";
 import { getInterfaceAddresses } from "../../../../../src/agent/net/sockets/interfaces.js";
-
-// Test files share their modules, so the mock needs new copies of them.
-vi.hoisted(() => vi.resetModules());
-afterAll(() => {
-  vi.doUnmock("../../../../../src/system/processes.js");
-  vi.resetModules();
-});
 
 // An interface cannot be created without privileges.
 vi.mock("../../../../../src/system/processes.js", async (importOriginal) => ({
