@@ -66,6 +66,8 @@ test.for(seeds(1).flatMap((seed) => profiles.map((it) => ({ ...it, seed }))))(
     const reused = await recordHistory(profile, seed);
     disableReuse();
     const recomputed = await recordHistory(profile, seed);
+    // The two runs are trivially equal if the balancer uses other copies of the mocked modules.
+    expect(VerdictTable.prototype.hasInputs).toHaveBeenCalled();
     expect(new Set(recomputed).size).toBeGreaterThan(20);
     for (const [index, record] of recomputed.entries()) expect(reused[index]).toBe(record);
     expect(reused).toHaveLength(recomputed.length);
