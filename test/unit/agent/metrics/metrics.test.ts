@@ -1,4 +1,4 @@
-import { beforeEach, expect, test } from "vitest";
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { throwConfigError } from "../../../../src/agent/config/config-errors.js";
 import { parseMetricSinkAddresses } from "../../../../src/agent/metrics/metric-servers.js";
 import { type MetricSink, MetricsAggregator } from "../../../../src/agent/metrics/metrics.js";
@@ -30,7 +30,11 @@ class Harness {
 }
 
 beforeEach(() => {
-  process.env.TZ = "UTC";
+  vi.stubEnv("TZ", "UTC");
+});
+
+afterEach(() => {
+  vi.unstubAllEnvs();
 });
 
 test("dumps metrics in the go-metrics format", () => {
@@ -60,7 +64,7 @@ test.for([
   { zone: "Asia/Kolkata", shown: "[2026-11-21 19:52:40 +0530 +0530]" },
   { zone: "America/Sao_Paulo", shown: "[2026-11-21 11:22:40 -0300 -03]" },
 ])("formats dump times in the local time zone $zone", ({ zone, shown }) => {
-  process.env.TZ = zone;
+  vi.stubEnv("TZ", zone);
   const harness = new Harness();
   harness.metrics.gauge("g", 1);
   harness.time += 10_000;
