@@ -7,7 +7,10 @@ import type { Mutant } from "./mutants.js";
 import { printMessage, printResult } from "./print.js";
 import { type Plan, planFile } from "./protocol.js";
 
-/** The tests of the other projects start proxies, containers or network namespaces. */
+/**
+ * The `mock` project imports the sources, which contain no mutants. The tests of the other projects
+ * start proxies, containers or network namespaces.
+ */
 const projects = ["fast", "long"];
 
 async function run(plan: Plan): Promise<number> {
