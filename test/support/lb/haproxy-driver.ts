@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import { openProxyDriver } from "../../../src/lb/balancer-group.js";
+import { openProxyDriver } from "../../../src/lb/balancer-resources.js";
 import { decodeLbConfig } from "../../../src/lb/config/config-file.js";
 import type {
   DesiredPool,

@@ -2,7 +2,7 @@ import { spawnSync } from "node:child_process";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { openProxyDriver } from "../../../src/lb/balancer-group.js";
+import { openProxyDriver } from "../../../src/lb/balancer-resources.js";
 import type { BalancerConfig } from "../../../src/lb/config/config.js";
 import { decodeLbConfig } from "../../../src/lb/config/config-file.js";
 import { type DesiredState, receivesTraffic } from "../../../src/lb/model/desired-state.js";

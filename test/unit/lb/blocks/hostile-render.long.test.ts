@@ -2,7 +2,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { openProxyDriver } from "../../../../src/lb/balancer-group.js";
+import { openProxyDriver } from "../../../../src/lb/balancer-resources.js";
 import { isRecordLine } from "../../../../src/lb/blocks/block-record.js";
 import { findManagedBlocks } from "../../../../src/lb/blocks/marker.js";
 import type { BalancerConfig } from "../../../../src/lb/config/config.js";

@@ -1,7 +1,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { openProxyDriver } from "../../../../../../src/lb/balancer-group.js";
+import { openProxyDriver } from "../../../../../../src/lb/balancer-resources.js";
 import { findManagedBlocks } from "../../../../../../src/lb/blocks/marker.js";
 import { decodeLbConfig } from "../../../../../../src/lb/config/config-file.js";
 import type { DesiredState } from "../../../../../../src/lb/model/desired-state.js";

@@ -2,7 +2,7 @@ import { join } from "node:path";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { getServerKey } from "../../../../../../src/base/cluster/pool-handlers.js";
-import { openProxyDriver } from "../../../../../../src/lb/balancer-group.js";
+import { openProxyDriver } from "../../../../../../src/lb/balancer-resources.js";
 import { readLbConfig } from "../../../../../../src/lb/config/config-file.js";
 import { assignSlots } from "../../../../../../src/lb/drivers/haproxy/blocks/slots.js";
 import {
