@@ -51,7 +51,7 @@ export function admitServers(ctx: PoolContext, entries: PoolEntryTable): Admissi
   const mustWait = (entry: PoolEntry): boolean =>
     pending.has(entry) && !isLastResort && !provisional.has(entry);
   const ready = up.filter((entry) => !mustWait(entry) && !damped.has(entry));
-  const suspended = selectSuspendedServers(ctx, ready);
+  const suspended = selectSuspendedServers(ctx, ready, kept);
   for (const entry of up) {
     if (suspended.has(entry)) entry.apply("suspend", ctx.now);
     else entry.apply(mustWait(entry) ? "wait" : "admit", ctx.now);

@@ -15,23 +15,27 @@ const maxAwareness = 3;
 /**
  * Selects the `ready` servers to take out of rotation because their members are suspect, up to
  * {@link computeMaxSuspendedServers}. Servers that are already suspended take precedence, so that a
- * new suspicion never returns another suspect to rotation.
+ * new suspicion never returns another suspect to rotation. `kept` are the servers that are in
+ * rotation although their members are down.
  */
 export function selectSuspendedServers(
   ctx: PoolContext,
   ready: readonly PoolEntry[],
+  kept: readonly PoolEntry[],
 ): ReadonlySet<PoolEntry> {
-  const { candidates, isolated, overrides, pool } = ctx;
+  const { isolated, overrides, pool } = ctx;
   // An isolated agent suspects every member, so its suspicions are ignored.
   if (isolated) return new Set();
   const suspected = ready.filter(
-    ({ endpoint }) =>
-      candidates.byKey.get(endpoint.key)?.suspected && !overrides.isForced(endpoint),
+    (entry) => isSuspect(ctx, entry) && !overrides.isForced(entry.endpoint),
   );
   // The result is needed as soon as the member fails, or a busy server would briefly be removed.
   for (const { endpoint } of suspected) requestLivenessCheck(ctx, endpoint);
   if (pool.onSuspect === "none") return new Set();
-  const suspects = suspected.filter((entry) => checkSuspect(ctx, entry));
+  const failing = suspected.filter((entry) => checkSuspect(ctx, entry));
+  // If no server responds, a suspension has nowhere to move the traffic. It would only reload the
+  // proxy, and HAProxy then marks each server down at its first failed check and stops retrying.
+  const suspects = isPoolSilent(ctx, ready, kept) ? failing.filter(isSuspended) : failing;
   suspects.sort(
     (a, b) => Number(isSuspended(b)) - Number(isSuspended(a)) || compareEntriesByKey(a, b),
   );
@@ -60,6 +64,28 @@ function checkSuspect(ctx: PoolContext, entry: PoolEntry): boolean {
   if (isUp(state) && requestLivenessCheck(ctx, endpoint) === "no") state.checkFailed = true;
   const result = requestHealthCheck(ctx, endpoint);
   return result === "no" || (result === "unknown" && isSuspended(entry));
+}
+
+/**
+ * Returns true if every ready server is suspect and no server has passed its liveness check, as
+ * during a pause of their common machine. A pending check has not passed, because the checks of one
+ * outage fail milliseconds apart. A pool without health checks cannot show that a suspect works, so
+ * it never counts as silent.
+ */
+function isPoolSilent(
+  ctx: PoolContext,
+  ready: readonly PoolEntry[],
+  kept: readonly PoolEntry[],
+): boolean {
+  if (!ready.every((entry) => isSuspect(ctx, entry))) return false;
+  if (kept.some(({ state }) => state.name === "disputed")) return false;
+  const checked = ready.filter(({ endpoint }) => getHealthCheck(ctx.pool, endpoint) !== undefined);
+  const results = checked.map(({ endpoint }) => requestLivenessCheck(ctx, endpoint));
+  return results.length > 0 && !results.includes("yes");
+}
+
+function isSuspect({ candidates }: PoolContext, { endpoint }: PoolEntry): boolean {
+  return candidates.byKey.get(endpoint.key)?.suspected === true;
 }
 
 function isSuspended({ state }: PoolEntry): boolean {

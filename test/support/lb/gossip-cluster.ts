@@ -42,6 +42,8 @@ export class GossipCluster {
   /** The addresses whose latest member no health check has reached. */
   readonly #unprobedIps = new Set<string>();
   #lastView = "";
+  /** The time on the balancer's clock until which all containers are paused. */
+  #pausedUntil: Instant = 0;
 
   constructor(
     harness: VirtualBalancer,
@@ -91,6 +93,38 @@ export class GossipCluster {
     process.dispatch((now) => process.serf.join(now, [this.#agent.address], false, () => {}));
   }
 
+  /** Starts a member that is not a server and runs on another machine, such as a second balancer. */
+  addPeer(name: string): void {
+    const process = this.simulator.start(this.simulator.add(name));
+    process.dispatch((now) => process.serf.join(now, [this.#agent.address], false, () => {}));
+  }
+
+  /** Makes the balancer's agent ping these members directly. */
+  watch(names: readonly string[]): void {
+    const process = this.#agent.process as SimProcess;
+    process.dispatch((now) => process.serf.watchMembers(now, names, () => {}));
+  }
+
+  /** Stops all containers and drops their packets, as a snapshot of their machine does. */
+  pauseContainers(duration: Millis): void {
+    const { simulator } = this;
+    const paused = this.readyMembers.map(({ name }) => this.node(name));
+    const others = simulator.nodes.filter((node) => !paused.includes(node));
+    const [from, to] = [paused, others].map((nodes) => nodes.map(({ index }) => index));
+    const fault: NetworkFault = { kind: "partition", period: 0, from, to, both: true };
+    simulator.network.injectFault(simulator.now, fault);
+    for (const node of paused) simulator.pause(node);
+    this.#pausedUntil = this.#harness.host.now() + duration;
+    simulator.at(simulator.now + duration, () => {
+      simulator.network.clearFault(fault);
+      for (const node of paused) simulator.resume(node);
+    });
+  }
+
+  get areContainersPaused(): boolean {
+    return this.#harness.host.now() < this.#pausedUntil;
+  }
+
   /** With `hostDown` the host goes silent; otherwise it refuses connections. */
   crash(node: SimNode, hostDown = false): void {
     if (node.process?.up !== true) return;
@@ -134,7 +168,10 @@ export class GossipCluster {
   }
 
   /** Returns the fingerprint of the service at an address, or undefined if the check fails. */
-  probe({ ip, failOnlyIfRefused }: HealthCheckTarget): string | undefined {
+  probe(target: HealthCheckTarget): string | undefined | Promise<undefined> {
+    const { ip, failOnlyIfRefused, probe } = target;
+    if (this.areContainersPaused)
+      return this.#harness.host.sleep(probe.timeout * probe.tries).then(() => undefined);
     const container = this.#containers.get(ip);
     if (typeof container === "object" && this.#unreachable.has(container.process.node))
       return undefined;
@@ -167,10 +204,20 @@ export class GossipCluster {
   #scheduleView({ serf }: SimProcess): void {
     const { now } = this.simulator;
     const members = getLbMembers(serf).map(
-      (member): LbMember => ({ ...member, ip: this.#containerIps.get(member.ip) ?? member.ip }),
+      (member): LbMember => ({
+        ...member,
+        ip: this.#containerIps.get(member.ip) ?? member.ip,
+        ...(serf.isLocallySuspected(member.name) && { locallySuspected: true }),
+      }),
     );
     const health = serf.health(now);
-    const seen = members.map(({ ip, name, status, suspected }) => [ip, name, status, suspected]);
+    const seen = members.map((it) => [
+      it.ip,
+      it.name,
+      it.status,
+      it.suspected,
+      it.locallySuspected,
+    ]);
     const viewKey = JSON.stringify([seen, health]);
     if (viewKey === this.#lastView) return;
     this.#lastView = viewKey;

@@ -168,6 +168,12 @@ const containerActions = {
     cluster.addNonMember(seconds(40));
     return `${node} is replaced by a non-member`;
   },
+  /** The pause is shorter than the suspicion timeout. */
+  pauseAllContainers(world) {
+    const duration = 500 + world.randomBelow(seconds(3));
+    (world.cluster as GossipCluster).pauseContainers(duration);
+    return `pause of all servers for ${duration} ms`;
+  },
 } satisfies Record<string, Action>;
 
 /** What operators and clients do on the balancer's host. */

@@ -159,3 +159,27 @@ export function keepsServing(nodes: readonly string[]): (world: World) => Invari
     },
   });
 }
+
+/** While all servers are paused, none leaves the rotation, and the proxy is not reloaded. */
+export function ridesOutPauses({ cluster, harness }: World): Invariant {
+  const { proxy } = harness;
+  const describeProxy = () => ({ ready: proxy.ready, reloads: proxy.reloads.length });
+  let before = describeProxy();
+  let checksWhileSuspect = 0;
+  return {
+    onAction() {
+      before = describeProxy();
+    },
+    check() {
+      if (!cluster?.areContainersPaused) return;
+      expect(describeProxy()).toEqual(before);
+      const servers = [...harness.members.values()].filter(({ tags }) => tags.has("role"));
+      if (!harness.health.isolated && servers.every((server) => server.locallySuspected))
+        checksWhileSuspect += 1;
+    },
+    checkSettled() {
+      // An agent that notices no pause, or that is isolated by it, would satisfy the invariant too.
+      expect(checksWhileSuspect).toBeGreaterThan(50);
+    },
+  };
+}

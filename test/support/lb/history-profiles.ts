@@ -9,6 +9,7 @@ import {
   keepsServing,
   preservesOperatorLines,
   removesServersWithin,
+  ridesOutPauses,
 } from "./history-invariants.js";
 import { PolicyChecker } from "./policy-checker.js";
 import { sampleBalancer } from "./samples.js";
@@ -146,6 +147,30 @@ export const gossipProfile: HistoryProfile = {
   ending: { actions: [], duration: minutes(2) },
 };
 
+/**
+ * The machine of all servers is paused, as for a snapshot, while a second balancer keeps responding.
+ * Every change of the rotation needs a reload.
+ */
+export function createPauseProfile(size: number): HistoryProfile {
+  const members = listWebServers(1, size);
+  return {
+    world: {
+      members,
+      runtime: false,
+      gossip: {},
+      peers: ["lb2"],
+      watchesServers: true,
+      config: enableProbes(2),
+    },
+    nodes: members,
+    actions: ["pauseAllContainers"],
+    drawPause: (world) => seconds(30) + world.randomBelow(seconds(10)),
+    checkInterval: { first: 100, max: 100 },
+    invariants: [...fileInvariants, ridesOutPauses, converges],
+    ending: { actions: [], duration: minutes(1) },
+  };
+}
+
 /** Mass failures, isolation, hostile tags and shared addresses, over hours. */
 export const policyProfile: HistoryProfile = {
   world: { members: [], intervals: { interval: minutes(60), watchInterval: minutes(60) } },
@@ -174,8 +199,8 @@ export const policyProfile: HistoryProfile = {
 };
 
 /** Returns the settings with which the balancer probes services itself. */
-export function enableProbes(): WorldOptions["config"] {
-  const probe = { path: undefined, timeout: 200, tries: 1 };
+export function enableProbes(tries = 1): WorldOptions["config"] {
+  const probe = { path: undefined, timeout: 200, tries };
   return { pools: sampleBalancer().pools.map((pool) => ({ ...pool, probe })) };
 }
 

@@ -20,6 +20,10 @@ export interface WorldOptions extends Pick<VirtualBalancerOptions, "intervals"> 
    * Without them, actions set the member list directly.
    */
   readonly gossip?: SimNodeConfig;
+  /** With `gossip`: the members that are not servers. */
+  readonly peers?: readonly string[];
+  /** With `gossip`: whether the balancer's agent pings the servers directly. */
+  readonly watchesServers?: boolean;
 }
 
 /** A balancer in virtual time, with its members, its operator and the faults that it suffers. */
@@ -47,8 +51,11 @@ export class World {
   static async start(seed: number, options: WorldOptions): Promise<World> {
     const world = new World(seed, options);
     const { cluster, harness } = world;
-    if (cluster !== undefined) await world.advance(seconds(10));
-    else if (options.members.length > 0) {
+    if (cluster !== undefined) {
+      for (const name of options.peers ?? []) cluster.addPeer(name);
+      if (options.watchesServers) cluster.watch(options.members);
+      await world.advance(seconds(10));
+    } else if (options.members.length > 0) {
       for (const name of options.members) harness.setMember(name);
       await harness.host.until("in sync", () => harness.isInSync);
       await world.advance(seconds(3));

@@ -3,6 +3,7 @@ import { History } from "../../support/lb/history.js";
 import {
   createChaosProfile,
   createCommandProfile,
+  createPauseProfile,
   createUncertaintyProfile,
   gossipProfile,
   policyProfile,
@@ -42,6 +43,14 @@ test.for(seeds(6))(
   async (seed) => {
     const history = await History.start(gossipProfile, seed);
     await history.run(60);
+  },
+);
+
+test.for(seeds(2).flatMap((seed) => [2, 3, 8].map((size) => ({ seed, size }))))(
+  "leaves the proxy alone while all $size servers are paused (SEED=$seed)",
+  async ({ seed, size }) => {
+    const history = await History.start(createPauseProfile(size), seed);
+    await history.run(8);
   },
 );
 
