@@ -137,6 +137,11 @@ export class BalancerGroup {
     return active.map(({ name }) => name);
   }
 
+  /** Whether no balancer has ended its warm-up. */
+  get isWarmingUp(): boolean {
+    return this.#balancers.every(({ isWarmingUp }) => isWarmingUp);
+  }
+
   /** Passes the current cluster view to all balancers. Does not wait for them to reconcile. */
   update(view: MembershipView): void {
     this.#view = view;

@@ -16,7 +16,8 @@ import {
   memberListProblemDescriptions,
   UntrustedMemberListError,
 } from "./member-list-trust.js";
-import type { MembershipView } from "./model/membership-view.js";
+import type { LbMember, MembershipView } from "./model/membership-view.js";
+import { matchesSelector } from "./model/selector.js";
 import { vipClaimTag } from "./model/vip-claim.js";
 import { WarmUpGate } from "./policy/warm-up.js";
 import { getStatusFilePath, readLbStatus } from "./report/read-status.js";
@@ -175,11 +176,18 @@ export class BalancerHost {
     return this.group.execute(parseLbCommand(json, this.#deps.now()));
   }
 
-  /** Whether one of the balancers routes requests to the local member, which is named `self`. */
-  routesToSelf(self: string): boolean {
-    const pools = this.config.balancers.flatMap(listPoolSettings);
-    if (!pools.some(({ includeSelf }) => includeSelf)) return false;
-    return this.group.drainStatus(self).some(({ state }) => state !== "out");
+  /** Whether one of the balancers may route requests to the local member. */
+  routesToSelf({ name, tags }: Pick<LbMember, "name" | "tags">): boolean {
+    const pools = this.config.balancers
+      .flatMap(listPoolSettings)
+      .filter(({ includeSelf }) => includeSelf);
+    if (pools.length === 0) return false;
+    // During the warm-up, the state of every member can be unknown, so the selectors must decide.
+    const mayBeServer =
+      !this.group.isWarmingUp || pools.some(({ select }) => matchesSelector(select, tags));
+    return this.group
+      .drainStatus(name)
+      .some(({ state }) => (state === "unknown" ? mayBeServer : state !== "out"));
   }
 
   /** Returns the names of the members that the agent should watch directly. */

@@ -152,7 +152,7 @@ export class LbComponent {
   /** Whether one of this agent's balancers routes requests to the local member. */
   get routesToSelf(): boolean {
     if (this.#host === undefined || this.#stopped !== undefined) return false;
-    return this.#host.routesToSelf(this.#deps.serf.local.name);
+    return this.#host.routesToSelf(this.#deps.serf.local);
   }
 
   /** Names of the managed balancers, excluding those in dry-run mode. */

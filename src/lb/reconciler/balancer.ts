@@ -182,6 +182,10 @@ export class Balancer {
     }
   }
 
+  get isWarmingUp(): boolean {
+    return this.#ctx.desired.frozen;
+  }
+
   drainStatus(node: string): DrainResponse {
     const response = this.#reporter.drainStatus(node, this.#view);
     return this.#loop.isPaused ? { ...response, paused: true } : response;

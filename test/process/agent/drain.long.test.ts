@@ -88,6 +88,13 @@ test("leave warns and still succeeds if a balancer does not remove the member", 
   });
 });
 
+test("a balancer without peers does not wait for its own pool during the warm-up", async ({
+  start,
+}) => {
+  const balancer = await start(["-handler-pool=role=web", "-event-handler=member-join=true"]);
+  expect(await balancer.cli(["leave"])).toMatchObject({ code: 0, stderr: "" });
+});
+
 test("leave repeats a balancer's warning", async ({ cluster }) => {
   const agent = await cluster.join(["-drain-timeout=1h"]);
   cluster.setReportedState('out","warning":"idle clients');

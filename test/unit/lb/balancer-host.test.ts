@@ -16,3 +16,21 @@ test.for([true, false])("passes hasRestarted=%s on to the balancers", async (has
   host.update({ self: "lb1", members, joined: true, hasRestarted });
   expect(update.mock.calls).toMatchObject([[{ hasRestarted }]]);
 });
+
+test.for([
+  { role: "lb", isWarmingUp: true, state: "unknown", routes: false },
+  { role: "web", isWarmingUp: true, state: "unknown", routes: true },
+  { role: "lb", isWarmingUp: true, state: "serving", routes: true },
+  { role: "lb", isWarmingUp: false, state: "unknown", routes: true },
+  { role: "web", isWarmingUp: false, state: "out", routes: false },
+])(
+  "routesToSelf is $routes for role=$role in the state $state with isWarmingUp=$isWarmingUp",
+  async ({ isWarmingUp, role, routes, state }) => {
+    const group = { isWarmingUp, drainStatus: () => [{ state }] };
+    const open = vi.spyOn(BalancerGroup, "open").mockResolvedValue(group);
+    onTestFinished(() => open.mockRestore());
+    const config = addHandlerPool(undefined, "role=web", "");
+    const host = await BalancerHost.open(config, { log: new RecordedLog() });
+    expect(host.routesToSelf({ name: "lb1", tags: new Map([["role", role]]) })).toBe(routes);
+  },
+);
