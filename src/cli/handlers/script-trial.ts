@@ -13,8 +13,8 @@ export interface ScriptTestRunResult {
   readonly tookMillis: Millis;
   readonly isTimedOut: boolean;
   /**
-   * How long the run waited for another process to close the script's output. Included in
-   * `tookMillis`.
+   * How long the run waited for a process that kept the script's output open, or 0 if there was none.
+   * Included in `tookMillis`.
    */
   readonly heldMillis: Millis;
   /** Number of stdin bytes that the script did not read, or null if unknown. */
@@ -28,8 +28,9 @@ export async function runScriptUnderTest(input: TrialInput): Promise<ScriptTestR
   const startedAt = performance.now();
   const run = new ScriptRun({ ...input, keepUnreadInput: true });
   const exitedAt = await run.child.exited.then(() => performance.now());
-  const { exitStatus, failure = null, output } = await run.result;
-  const endedAt = performance.now();
+  const { background, exitStatus, failure = null, output } = await run.result;
+  // Without such a process, any time after the exit is this command's own, as on a busy machine.
+  const endedAt = background === undefined ? exitedAt : performance.now();
   const leftBehind = await terminateSession(run.child.pid);
   return {
     output: Buffer.from(output).toString("utf8"),

@@ -1,9 +1,9 @@
 import { sortEntriesByKey } from "../../base/text/compare-strings.js";
 import { pluralize } from "../../base/text/format-text.js";
 import { formatDuration } from "../../base/time/duration.js";
-import type { Bytes, Millis } from "../../base/units.js";
+import type { Bytes } from "../../base/units.js";
 import { buildHandlerInput, type HandlerEvent } from "../../handlers/script/handler-input.js";
-import { outputGrace, slowScriptThreshold } from "../../handlers/script/script-run.js";
+import { slowScriptThreshold } from "../../handlers/script/script-run.js";
 import type { Environment } from "../../system/process-group.js";
 import { escapeControlCharacters } from "../output.js";
 import type { ChangedFile } from "./directory-snapshot.js";
@@ -16,9 +16,6 @@ export interface HandlerTestWarning {
   readonly id: keyof ReturnType<typeof buildWarningMessages>;
   readonly text: string;
 }
-
-/** Allows for a timer that fires slightly early. */
-const heldOutputThreshold: Millis = outputGrace - 10;
 
 /** Returns the warnings for a tested script, most severe first. */
 export function collectHandlerTestWarnings(
@@ -57,7 +54,7 @@ function buildWarningMessages({ hostile, outside, trial }: HandlerTestReport, ev
       `The script splits a tag value on spaces. Put the variable in double quotes ("$TAGS"), and split the tab-separated input with cut -f or awk -F '\\t'.`,
     failed: !succeeded && `The script failed: ${trial.failure}${explainFailure(trial)}`,
     "output-held":
-      trial.heldMillis >= heldOutputThreshold &&
+      trial.heldMillis > 0 &&
       "A background process kept the script's output open. Member events do not wait for that process, and the agent discards what it writes. End the script with wait or, if the process does not change a proxy, redirect its output to a file.",
     "child-left": trial.leftBehind.map(
       ({ name, pid }) =>
