@@ -12,6 +12,7 @@ import { type Millis, seconds } from "../base/units.js";
 import type { ReloadResult } from "../observe/introspection-methods.js";
 import type { LeaveKind } from "../serf/snapshot/snapshot-recorder.js";
 import { waitForBackgroundWriters } from "../system/background-writer.js";
+import { readCgroupV1MemoryLimit } from "../system/cgroup-memory.js";
 import { wasDebuggerOpenedBySignal } from "../system/debug-signals.js";
 import { setExitHooks } from "../system/process-exit.js";
 import { resumeReadingPipes, stopReadingPipes } from "../system/read-text.js";
@@ -129,7 +130,10 @@ class AgentRunner implements SignalTarget {
     const { program } = this.#terminal;
     const title = program.slice(0, 1).toUpperCase() + program.slice(1);
     const config = await this.#loadConfigAndSelectOutput();
-    const memoryWarning = describeLowMemoryLimit(process.constrainedMemory());
+    const memoryWarning = describeLowMemoryLimit(
+      process.constrainedMemory(),
+      readCgroupV1MemoryLimit,
+    );
     if (memoryWarning !== undefined) this.#warn(memoryWarning);
     const logs = this.output.createLogRouter(config.settings.logLevel);
     if (createApp !== undefined && isQuiet(config.settings))
