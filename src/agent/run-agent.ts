@@ -16,6 +16,7 @@ import { readCgroupV1MemoryLimit } from "../system/cgroup-memory.js";
 import { wasDebuggerOpenedBySignal } from "../system/debug-signals.js";
 import { setExitHooks } from "../system/process-exit.js";
 import { resumeReadingPipes, stopReadingPipes } from "../system/read-text.js";
+import { startDefaultThreadPool } from "../system/thread-pool.js";
 import { Agent } from "./agent.js";
 import { getBanner } from "./banner.js";
 import type { SupervisedApp } from "./component.js";
@@ -153,6 +154,10 @@ class AgentRunner implements SignalTarget {
     const files = withErrorPrefix(failedTo("setup"), () =>
       loadInitialTagsAndKeyring(config.settings, this.#warn),
     );
+    // These files are first written when they change, and other processes may have used up the
+    // container's tasks by then.
+    const { keyringFile, tagsFile } = config.settings;
+    if (tagsFile !== "" || keyringFile !== "") startDefaultThreadPool();
     const exit = (outcome: AgentOutcome): void => {
       logs.open();
       this.finish(outcome);

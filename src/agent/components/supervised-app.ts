@@ -9,7 +9,6 @@ import { runReadinessChecks } from "../../supervise/run-checks.js";
 import { resolveSocketActivation } from "../../supervise/socket-activation.js";
 import { initialSupervisorState, Supervisor } from "../../supervise/supervisor.js";
 import { Watchdog } from "../../supervise/watchdog.js";
-import { startDefaultThreadPool } from "../../system/thread-pool.js";
 import { resolvesWithin, scheduleTimeout } from "../../system/timers.js";
 import { getWorkingDirectory } from "../../system/working-directory.js";
 import type { SupervisedApp } from "../component.js";
@@ -76,9 +75,6 @@ export function createSupervisedApp(
     },
 
     start({ onExit, environment, isOutOfService, log, setState }) {
-      // These files are first written when they change, and the application may have used up the
-      // container's tasks by then.
-      if (settings.tagsFile !== "" || settings.keyringFile !== "") startDefaultThreadPool();
       const watchdog = new Watchdog();
       const activation = resolveSocketActivation(environment, process, log);
       const launch = { program, args, ...activation, stopsMainOnly: settings.stopMainOnly };

@@ -6,7 +6,7 @@ import { runTest as test } from "../../support/agent/run-fixture.js";
 const makeKey = (byte) => Buffer.alloc(32, byte).toString("base64");
 const countThreads = ({ pid }) => readdirSync(`/proc/${pid}/task`).length;
 
-describe.runIf(process.platform === "linux")("the threads of gossipd run", () => {
+describe.runIf(process.platform === "linux")("the threads of an agent", () => {
   test.for([
     ["-tags-file", {}, ["tags", "-set", "a=b"]],
     ["-keyring-file", [makeKey(1)], ["keys", "-install", makeKey(2)]],
@@ -22,6 +22,13 @@ describe.runIf(process.platform === "linux")("the threads of gossipd run", () =>
       expect(countThreads(agent)).toBe(before);
     },
   );
+
+  test("the first write of gossipd agent needs no new thread", async ({ directory, peer }) => {
+    const agent = await peer(["-tags-file", join(directory, "tags.json")]);
+    const before = countThreads(agent);
+    expect(await agent.cli(["tags", "-set", "a=b"])).toMatchObject({ code: 0 });
+    expect(countThreads(agent)).toBe(before);
+  });
 
   test("a pool with the application's size is not started early", async ({ directory, script }) => {
     const flags = ["-tags-file", join(directory, "tags.json")];
