@@ -23,7 +23,7 @@ import { saveKeyring, saveKeyringSync } from "./disk/keyring-file.js";
 import { InitialJoinTracker } from "./member/initial-join-tracker.js";
 import { LocalTagStore, mergeTagLayers } from "./member/local-tags.js";
 import { MaintenanceMarker } from "./member/maintenance-marker.js";
-import { EventLoopMonitor } from "./metrics/event-loop-monitor.js";
+import { EventLoopMonitor, type Stall } from "./metrics/event-loop-monitor.js";
 import { StarvationDetector } from "./metrics/starvation-detector.js";
 import { AddressMonitor } from "./net/advertise/address-monitor.js";
 import { createJoinFunction } from "./net/seeds/join-targets.js";
@@ -307,14 +307,14 @@ function createLocalNode(
   const loop = new EventLoopMonitor(config.timing.probeTimeout, (stall) => {
     history.record({ kind: "stalled", node: serf.local.name, ...stall });
   });
+  const recordStall = (stall: Stall | undefined): void => {
+    // An embedded agent also pauses whenever its program makes a blocking call.
+    if (stall !== undefined && ownsProcess) starvation.recordStall(stall);
+  };
   const driver = new SerfDriver(serf, {
     ...sockets,
-    onTimer: (at, delay) => {
-      const how = loop.recordTimer(at, delay);
-      // An embedded agent also pauses whenever its program makes a blocking call.
-      if (how !== undefined && ownsProcess)
-        starvation.recordStall({ how, took: Math.round(delay) });
-    },
+    onTimer: (at, delay) => recordStall(loop.recordTimer(at, delay)),
+    onTimerPostponed: (delay) => recordStall(loop.recordPostponedTimer(delay)),
     onEvent: (event) => outputs.emit("event", event),
     onRecord: (record) => {
       const startedAt = performance.now();

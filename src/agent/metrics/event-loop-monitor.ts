@@ -29,7 +29,9 @@ interface ClockReading {
   readonly cpuTime: Millis;
 }
 
-type StallSink = (stall: Pick<ProcessStalledEvent, "how" | "took">) => void;
+export type Stall = Pick<ProcessStalledEvent, "how" | "took">;
+
+type StallSink = (stall: Stall) => void;
 
 function readProcessClocks(): ClockReading {
   const { system, user } = process.cpuUsage();
@@ -53,6 +55,8 @@ export class EventLoopMonitor {
   readonly #readClocks: () => ClockReading;
   readonly #samples: { readonly at: Instant; readonly delay: Millis }[] = [];
   #previous: ClockReading;
+  /** The last turn in which the timer was postponed, unless it has fired since. */
+  #postponed: { readonly reading: ClockReading; readonly delay: Millis } | undefined;
   #lastReported: { readonly at: Instant; readonly took: Millis } | undefined;
 
   constructor(probeTimeout: Millis, onStall: StallSink, readClocks = readProcessClocks) {
@@ -74,9 +78,10 @@ export class EventLoopMonitor {
 
   /**
    * Records that a timer fired at `at`, which was `delay` after it was due. If that delay is a stall,
-   * returns its kind, even if the report is suppressed.
+   * returns it, even if the report is suppressed.
    */
-  recordTimer(at: Instant, delay: Millis): "busy" | "paused" | undefined {
+  recordTimer(at: Instant, delay: Millis): Stall | undefined {
+    this.#postponed = undefined;
     const previous = this.#previous;
     if (delay < this.#stallThreshold && at - previous.at < minSampleInterval) return undefined;
     const reading = this.#readClocks();
@@ -86,19 +91,38 @@ export class EventLoopMonitor {
     const elapsed = reading.at - previous.at;
     const jump = Math.abs(reading.wall - previous.wall - elapsed);
     if (delay >= this.#stallThreshold) {
-      const isBusy = reading.cpuTime - previous.cpuTime >= delay / 2;
-      const cause = isBusy ? "busy" : "paused";
-      this.#reportStall(reading.at, cause, delay);
-      return cause;
+      const stall = classifyStall(delay, reading.cpuTime - previous.cpuTime);
+      this.#reportStall(reading.at, stall);
+      return stall;
     }
     if (jump >= clockJumpThreshold) this.#onStall({ how: "clock", took: Math.round(jump) });
     return undefined;
   }
 
-  #reportStall(at: Instant, cause: "busy" | "paused", delay: Millis): void {
-    const last = this.#lastReported;
-    if (last !== undefined && at - last.at < suppressionWindow && delay <= last.took) return;
-    this.#lastReported = { at, took: delay };
-    this.#onStall({ how: cause, took: Math.round(delay) });
+  /**
+   * Records a turn of the event loop in which the timer, by then `delay` late, was postponed. Returns
+   * the stall since the previous turn, if there was one. It is not reported, because
+   * {@link recordTimer} will report the whole delay.
+   *
+   * A starved process may never catch up with its packets, so its timer shows only one long stall.
+   */
+  recordPostponedTimer(delay: Millis): Stall | undefined {
+    const previous = this.#postponed ?? { reading: this.#previous, delay: 0 };
+    const reading = this.#readClocks();
+    this.#postponed = { reading, delay };
+    const length = delay - previous.delay;
+    if (length < this.#stallThreshold) return undefined;
+    return classifyStall(length, reading.cpuTime - previous.reading.cpuTime);
   }
+
+  #reportStall(at: Instant, stall: Stall): void {
+    const last = this.#lastReported;
+    if (last !== undefined && at - last.at < suppressionWindow && stall.took <= last.took) return;
+    this.#lastReported = { at, took: stall.took };
+    this.#onStall(stall);
+  }
+}
+
+function classifyStall(length: Millis, cpuTime: Millis): Stall {
+  return { how: cpuTime >= length / 2 ? "busy" : "paused", took: Math.round(length) };
 }

@@ -1,8 +1,8 @@
 import type { StructuredLogger } from "../../base/log.js";
 import { formatDuration } from "../../base/time/duration.js";
 import { type Instant, type Millis, minutes, seconds } from "../../base/units.js";
-import type { ProcessStalledEvent } from "../../observe/agent-event.js";
 import { type Starvation, starvationSummary, suggestMoreCpu } from "../../observe/starvation.js";
+import type { Stall } from "./event-loop-monitor.js";
 
 /** Stalls are ignored for this long, because an application often takes all CPU time as it starts. */
 const startupGrace: Millis = seconds(15);
@@ -51,7 +51,7 @@ export class StarvationDetector {
   }
 
   /** Records a stall that has just ended. */
-  recordStall({ how, took }: Pick<ProcessStalledEvent, "how" | "took">): void {
+  recordStall({ how, took }: Stall): void {
     const { hasApplication, log, now } = this.#deps;
     const at = now();
     // A busy process did get the CPU, and a clock jump says nothing about it.

@@ -19,6 +19,8 @@ export interface SerfDriverDeps extends GossipSockets {
   readonly onRecord?: (record: SnapshotRecord) => void;
   /** Called when the timer fires, with the time by which it is late. */
   readonly onTimer?: (at: Instant, delay: Millis) => void;
+  /** Called instead of `onTimer` for each turn of the event loop in which waiting packets go first. */
+  readonly onTimerPostponed?: (delay: Millis) => void;
   /** Called when this node has lost a name conflict and must shut down. */
   readonly onStop: (reason: string) => void;
 }
@@ -215,6 +217,7 @@ export class SerfDriver {
     const before = this.#datagramCount;
     setImmediate(() => {
       if (this.#datagramCount - before >= datagramsPerTurn && remainingTurns > 1) {
+        this.#deps.onTimerPostponed?.(Math.max(0, monotonicNow() - dueAt));
         this.#onTimer(dueAt, remainingTurns - 1);
         return;
       }

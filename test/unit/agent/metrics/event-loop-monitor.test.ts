@@ -27,7 +27,16 @@ function createMonitor(interval = 200) {
     cpuTime += work;
     monitor.recordTimer(at, late);
   };
-  return { monitor, stalls, tick };
+  let postponedFor = 0;
+  /** Postpones the timer after a turn of the event loop that has taken `late`. */
+  const postpone = ({ late, work = 0 }: Tick) => {
+    at += late;
+    wall += late;
+    cpuTime += work;
+    postponedFor += late;
+    return monitor.recordPostponedTimer(postponedFor);
+  };
+  return { monitor, postpone, stalls, tick };
 }
 
 test.for<{ what: string; span: Tick; told: object[] }>([
@@ -88,9 +97,30 @@ test("skips timers that follow each other closely, unless they show a stall", ()
   expect(stalls).toEqual([{ how: "paused", took: 300 }]);
 });
 
-test("returns the kind of a stall whose report is suppressed", () => {
+test("returns a stall whose report is suppressed", () => {
   const { monitor, stalls, tick } = createMonitor();
   tick({ late: 9_000 });
-  expect(monitor.recordTimer(11_000, 1_500)).toBe("paused");
+  expect(monitor.recordTimer(11_000, 1_500)).toEqual({ how: "paused", took: 1_500 });
   expect(stalls).toHaveLength(1);
+});
+
+test("returns each turn's own stall while the timer is postponed, and reports none", () => {
+  const { postpone, stalls } = createMonitor();
+  const turns = [{ late: 12_000 }, { late: 20 }, { late: 2_000, work: 1_900 }, { late: 3_000 }];
+  expect(turns.map(postpone)).toEqual([
+    { how: "paused", took: 12_000 },
+    undefined,
+    { how: "busy", took: 2_000 },
+    { how: "paused", took: 3_000 },
+  ]);
+  expect(stalls).toEqual([]);
+});
+
+test("reports the whole delay of a postponed timer, and measures the next one from zero", () => {
+  const { monitor, postpone, stalls } = createMonitor();
+  postpone({ late: 2_000 });
+  postpone({ late: 3_000 });
+  monitor.recordTimer(5_000, 5_000);
+  expect(stalls).toEqual([{ how: "paused", took: 5_000 }]);
+  expect(monitor.recordPostponedTimer(1_000)).toEqual({ how: "paused", took: 1_000 });
 });
