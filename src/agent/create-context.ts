@@ -102,6 +102,7 @@ export function createAgentContext(
         serf.isFailureWithheld(each.name) ? { ...each, status: "alive" } : each,
       ),
     record: (event) => history.record(event),
+    deferUserEvents: (ltimes) => driver.dispatch((at) => serf.deferUserEvents(at, ltimes)),
     journal: loadJournal(host, node),
     pendingSnapshotWrite: () => snapshot?.file?.pendingWrite,
     respond,

@@ -2,6 +2,7 @@ import type { Socket } from "node:net";
 import type { VivaldiPosition } from "../base/cluster/coordinate-distance.js";
 import type { KeyOperation, KeyReport } from "../base/cluster/key-report.js";
 import type { Member } from "../base/cluster/member.js";
+import type { SubscriberRole } from "../base/cluster/subscriber-role.js";
 import type { Bytes, Millis } from "../base/units.js";
 
 /** Fields shared by user events and queries. */
@@ -121,9 +122,13 @@ export interface RpcApi {
   stats(): RpcStats;
   /**
    * Subscribes to events. `filter` is a comma-separated list as in `-event-handler`. Throws
-   * `OperatorError("Invalid event filter")` if it is malformed.
+   * `OperatorError("Invalid event filter")` if it is malformed. The default role is `consumer`.
    */
-  subscribe(filter: string, listener: (record: AgentStreamEvent) => void): Unsubscribe;
+  subscribe(
+    filter: string,
+    listener: (record: AgentStreamEvent) => void,
+    role?: SubscriberRole,
+  ): Unsubscribe;
   /**
    * Replays the buffered log lines at or above `level`, then streams new ones. Throws
    * `OperatorError("Unknown log level: X")` for an invalid level.

@@ -14,6 +14,7 @@ import type { StreamId } from "../swim/host.js";
 import type { JoinResult } from "../swim/join.js";
 import type { SwimMember } from "../swim/members/member.js";
 import type { ActiveSuspicion, Swim } from "../swim/swim.js";
+import type { LamportTime } from "../wire/serf-messages.js";
 import type { NodeState } from "../wire/swim-messages.js";
 import type { LocalNodeState, SerfHost, SerfState } from "./base-context.js";
 import type { SerfConfig } from "./config.js";
@@ -253,6 +254,17 @@ export class Serf {
    */
   stopDeliveringUserEvents(now: Instant): void {
     this.#enter(now).userEvents.stopDelivering(now);
+  }
+
+  /**
+   * Leaves user events that were delivered but not handled to the next start, and returns how many of
+   * `ltimes` that applies to. It applies to none before {@link stopDeliveringUserEvents}.
+   *
+   * The snapshot has a single event clock, so all later events become new again too. The caller must
+   * therefore omit every time up to that of the last event that it has handled.
+   */
+  deferUserEvents(now: Instant, ltimes: readonly LamportTime[]): number {
+    return this.#enter(now).userEvents.defer(ltimes);
   }
 
   /**

@@ -3,7 +3,12 @@ import type { TimerScheduler } from "../base/time/timers.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { emptyBytes } from "../wire/bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
-import type { SerfPushPull, UserEventMessage, UserEventSlot } from "../wire/serf-messages.js";
+import type {
+  LamportTime,
+  SerfPushPull,
+  UserEventMessage,
+  UserEventSlot,
+} from "../wire/serf-messages.js";
 import { decodeText, encodeText } from "../wire/text.js";
 import type { SerfBaseContext } from "./base-context.js";
 import type { BroadcastQueues } from "./broadcast-queues.js";
@@ -56,6 +61,8 @@ export class UserEventManager {
   readonly coalescer: UserEventCoalescer;
   readonly cutoff: EventCutoff;
   #isDelivering = true;
+  /** The latest time of an event that was skipped or refused, and must not be delivered later. */
+  #lastDiscarded: LamportTime = 0;
 
   constructor(ctx: UserEventDeps) {
     this.#ctx = ctx;
@@ -113,7 +120,7 @@ export class UserEventManager {
         if (buffered === undefined) continue;
         buffered.sentAt ??= sentAt;
         buffered.isSkipped = isOld(ltime, sentAt);
-        if (buffered.isSkipped) this.#ctx.recorder?.witness("event-clock", ltime);
+        if (buffered.isSkipped) this.#discard(ltime);
         else this.#deliverRemote(now, { ...message, payload: buffered.payload });
       }
     }
@@ -125,6 +132,16 @@ export class UserEventManager {
     this.#isDelivering = false;
     // The snapshot already has the events that are being coalesced.
     this.coalescer.flush(now);
+  }
+
+  /** Implements {@link Serf.deferUserEvents}. */
+  defer(ltimes: readonly LamportTime[]): number {
+    const { recorder } = this.#ctx;
+    if (this.#isDelivering || recorder === undefined) return 0;
+    const deferred = ltimes.filter((ltime) => ltime > this.#lastDiscarded);
+    if (deferred.length > 0)
+      recorder.rewindEventClock(deferred.reduce((a, b) => Math.min(a, b)) - 1);
+    return deferred.length;
   }
 
   /** Returns the event buffer in push/pull format, with one slot per Lamport time. */
@@ -170,9 +187,14 @@ export class UserEventManager {
    * delivered later, when a reload or a restart has allowed events.
    */
   #deliverRemote(now: Instant, message: UserEventMessage): void {
-    const { localState, recorder } = this.#ctx;
-    if (localState.remoteFilter.acceptsEvent(now, message.name)) this.#deliver(now, message);
-    else recorder?.witness("event-clock", message.ltime);
+    const { remoteFilter } = this.#ctx.localState;
+    if (remoteFilter.acceptsEvent(now, message.name)) this.#deliver(now, message);
+    else this.#discard(message.ltime);
+  }
+
+  #discard(ltime: LamportTime): void {
+    this.#lastDiscarded = Math.max(this.#lastDiscarded, ltime);
+    this.#ctx.recorder?.witness("event-clock", ltime);
   }
 
   #deliver(now: Instant, { ltime, name, payload, coalesce }: UserEventMessage): void {

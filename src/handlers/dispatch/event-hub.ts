@@ -1,4 +1,5 @@
 import type { Member } from "../../base/cluster/member.js";
+import type { SubscriberRole } from "../../base/cluster/subscriber-role.js";
 import { OperatorError } from "../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import {
@@ -7,6 +8,7 @@ import {
 } from "../../observe/agent-event.js";
 import type { MemberEvent, SerfEvent } from "../../serf/events.js";
 import { resolvesWithin, scheduleTimeout, type TimeoutScheduler } from "../../system/timers.js";
+import type { LamportTime } from "../../wire/serf-messages.js";
 import { HandlerJournal } from "../journal/handler-journal.js";
 import { type HandlerId, type RunRecord, rebuildEventForRerun } from "../journal/run-record.js";
 import type { DispatchContext } from "./context.js";
@@ -30,6 +32,8 @@ import { PoolSource } from "./source/pool-source.js";
 export interface EventHubOptions extends Omit<HandlerDeps, "journal" | "schedule"> {
   /** Records an event in the event history before it is dispatched to handlers and clients. */
   readonly record?: (event: MemberEventDispatchedEvent) => void;
+  /** Leaves queued user events to the next start if it can, and returns how many of them. */
+  readonly deferUserEvents?: (ltimes: readonly LamportTime[]) => number;
   /** The journal of handler runs. Defaults to an in-memory journal. */
   readonly journal?: HandlerJournal;
   readonly schedule?: TimeoutScheduler;
@@ -68,7 +72,7 @@ const userEventGrace: Millis = seconds(1);
 export class EventHub {
   readonly journal: HandlerJournal;
   readonly pool: PoolSource | undefined;
-  readonly #ctx: DispatchContext & Pick<EventHubOptions, "record">;
+  readonly #ctx: DispatchContext & Pick<EventHubOptions, "deferUserEvents" | "record">;
   readonly #streams: EventStreams;
   readonly #memberList: MemberListSource;
   readonly #scheduler: Scheduler;
@@ -136,8 +140,8 @@ export class EventHub {
    * Calls `sink` for every event that matches `filterText`. Returns an unsubscribe function.
    * Throws `OperatorError` if the filter is invalid.
    */
-  subscribe(filterText: string, sink: EventSink): () => void {
-    return this.#streams.subscribe(filterText, sink);
+  subscribe(filterText: string, sink: EventSink, role?: SubscriberRole): () => void {
+    return this.#streams.subscribe(filterText, sink, role);
   }
 
   /**
@@ -216,8 +220,8 @@ export class EventHub {
   /**
    * Drops queued events and waits briefly for running scripts. See {@link ScriptRunner.stop}.
    *
-   * The end of a leave releases the user events that were being coalesced. The snapshot already has
-   * them, so a restart does not deliver them again, and their handlers get time to start first.
+   * The end of a leave releases the user events that were being coalesced. Not all of them can be left
+   * to the next start, so their handlers get time to start first.
    */
   async stop({ hasLeft = false }: { readonly hasLeft?: boolean } = {}): Promise<void> {
     const { backlog, log } = this.#ctx;
@@ -225,10 +229,14 @@ export class EventHub {
     this.#isStopped = true;
     this.#memberList.stop();
     this.#scheduler.stop();
+    const leftToNextStart = hasLeft ? this.#deferUserEvents() : 0;
     const dropped = backlog.list().filter(isLostAtShutdown);
     for (const delivery of dropped) backlog.remove(delivery);
-    if (dropped.length > 0)
-      log.warn({ waiting: dropped.length }, "dropped queued handler events during shutdown");
+    if (dropped.length > 0) {
+      // Deferred events are still reported, because they are lost if no peer has them at the restart.
+      const fields = { waiting: dropped.length, ...(leftToNextStart > 0 && { leftToNextStart }) };
+      log.warn(fields, "dropped queued handler events during shutdown");
+    }
     await Promise.all([this.#runner.stop(waited), this.#streams.flush()]);
     await this.journal.close();
   }
@@ -239,6 +247,18 @@ export class EventHub {
     const startedAt = now();
     await resolvesWithin(userEventGrace, this.#scheduler.startRemainingUserEvents(), schedule);
     return now() - startedAt;
+  }
+
+  /**
+   * Leaves queued user events to the next start, and returns their number. That start gets all newer
+   * events too, so an event is deferred only if no script or consumer has seen it or a newer one.
+   */
+  #deferUserEvents(): number {
+    const { backlog, deferUserEvents } = this.#ctx;
+    const unseen = backlog.user
+      .listUnstartedLtimes()
+      .filter((ltime) => ltime > this.#streams.lastConsumedLtime);
+    return deferUserEvents?.(unseen) ?? 0;
   }
 
   #findHandlers({ kind, script }: HandlerId): readonly Handler[] {

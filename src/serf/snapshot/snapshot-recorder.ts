@@ -66,6 +66,12 @@ export class SnapshotRecorder {
     if (kind === "event-clock" || this.#leave !== "permanent") this.#advance(kind, ltime);
   }
 
+  /** Moves the event clock back to `ltime`. As in Serf, the last line of each clock counts. */
+  rewindEventClock(ltime: LamportTime): void {
+    this.#times["event-clock"] = ltime;
+    this.#repeatEventClock();
+  }
+
   /** Records that the event clock is past the cluster's old events. See {@link coversSkippedEvents}. */
   confirmEventClock(): void {
     if (!this.#coversSkippedEvents) this.#repeatEventClock();

@@ -80,6 +80,8 @@ export class VirtualHub {
   readonly infoLog = createRecordingLog();
   /** What the pool has told the balancer. */
   readonly reports: string[] = [];
+  /** The times of the user events that the stop has left to the next start. */
+  readonly deferred: number[] = [];
   members = ["a", "b", "c"].map((name) => createMember(name));
   hasRestarted = false;
   isPaused = false;
@@ -112,6 +114,7 @@ export class VirtualHub {
       members: () => this.members,
       schedule: (delay, run) => this.schedule(delay, run),
       handlerTimeout,
+      deferUserEvents: (ltimes) => this.deferred.push(...ltimes),
       hasPool: restored !== undefined,
       runner: { run: (...args) => this.#run(...args), stop: async () => {} },
     });

@@ -1,5 +1,6 @@
 import { groupBy } from "../../../base/collections.js";
 import type { QueryEvent, UserEvent } from "../../../serf/events.js";
+import type { LamportTime } from "../../../wire/serf-messages.js";
 import { type Arrival, isNonEmpty, MessageDelivery } from "../delivery.js";
 import type { Handler } from "../handler.js";
 
@@ -25,6 +26,7 @@ export class MessageQueue {
   readonly #all = new Set<MessageDelivery>();
   readonly #started = new Set<MessageDelivery>();
   #payloadBytes = 0;
+  #lastStartedLtime: LamportTime = 0;
 
   /** Whether a handler has yet to start its first attempt at a message. */
   get hasQueued(): boolean {
@@ -40,8 +42,15 @@ export class MessageQueue {
     return [...this.#started].filter(({ isOnFirstAttempt }) => !isOnFirstAttempt);
   }
 
+  /** Lists the times of the messages that are newer than every message that a handler has started. */
+  listUnstartedLtimes(): readonly LamportTime[] {
+    const ltimes = Array.from(this.messages.values(), ({ pending }) => pending[0].event.ltime);
+    return ltimes.filter((ltime) => ltime > this.#lastStartedLtime);
+  }
+
   recordStart(delivery: MessageDelivery): void {
     this.#started.add(delivery);
+    this.#lastStartedLtime = Math.max(this.#lastStartedLtime, delivery.event.ltime);
   }
 
   add(handlers: readonly Handler[], event: UserEvent | QueryEvent, arrival: Arrival): void {

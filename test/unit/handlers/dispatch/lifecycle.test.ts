@@ -220,6 +220,42 @@ describe("a shutdown after a leave", () => {
     ]);
   });
 
+  test.for([
+    { what: "all that follow the running one", ltimes: [4, 5, 6], deferred: [5, 6] },
+    { what: "none with the time of the running one", ltimes: [4, 4, 5], deferred: [5] },
+    { what: "none that is older than the running one", ltimes: [5, 4, 6], deferred: [6] },
+  ])("of the queued user events, defers $what", async ({ deferred, ltimes }) => {
+    const site = createManualHub("user=deploy");
+    await site.send(...ltimes.map((ltime, index) => userEvent(`${index}`, "", ltime)));
+    stop(site);
+    await site.advance(1_000);
+    expect(site.deferred).toEqual(deferred);
+    expect(site.log.lines).toEqual([
+      `WARN dropped queued handler events during shutdown {"waiting":2,"leftToNextStart":${deferred.length}}`,
+    ]);
+  });
+
+  test("does not defer a user event that an earlier handler has finished", async () => {
+    const site = createManualHub("user=fetch", "user=activate");
+    await site.send(userEvent("1", "", 4), userEvent("2", "", 5), userEvent("3", "", 6));
+    await site.finish("fetch");
+    stop(site);
+    await site.advance(1_000);
+    expect(site.deferred).toEqual([6]);
+  });
+
+  test.for([
+    { role: "consumer", deferred: [7] },
+    { role: "observer", deferred: [5, 6, 7] },
+  ])("defers $deferred if a subscribed $role has got event 6", async ({ deferred, role }) => {
+    const site = createManualHub("user=deploy");
+    site.hub.subscribe("user:6", () => {}, role);
+    await site.send(...[4, 5, 6, 7].map((ltime) => userEvent(`${ltime}`, "", ltime)));
+    stop(site);
+    await site.advance(1_000);
+    expect(site.deferred).toEqual(deferred);
+  });
+
   test("starts a user event instead of an older member event of the same script", async () => {
     const site = createManualHub("handle");
     await site.send(change("join", "x"));

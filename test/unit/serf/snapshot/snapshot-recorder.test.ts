@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { acceptAll } from "../../../../src/serf/remote-filter.js";
 import { formatSnapshotRecord } from "../../../../src/serf/snapshot/snapshot.js";
 import { timingProfiles } from "../../../../src/swim/config.js";
 import { encodeQueryFilter } from "../../../../src/wire/serf-codec.js";
@@ -170,6 +171,28 @@ test("leaves a late user event to the next start if an old event is skipped duri
   expect(local.node.events.filter(({ kind }) => kind === "user")).toEqual([]);
   expect(restarted.node.events).toMatchObject([{ kind: "user", name: "late" }]);
 });
+
+test.for([
+  { ltimes: [6, 5], refused: undefined, isStopping: true, count: 2, lines: ["event-clock: 4"] },
+  { ltimes: [5, 7], refused: 6, isStopping: true, count: 1, lines: ["event-clock: 6"] },
+  { ltimes: [5, 6], refused: 6, isStopping: true, count: 0, lines: [] },
+  { ltimes: [5], refused: undefined, isStopping: false, count: 0, lines: [] },
+  { ltimes: [], refused: undefined, isStopping: true, count: 0, lines: [] },
+])(
+  "deferring the events $ltimes records $lines with refused=$refused and isStopping=$isStopping",
+  ({ count, isStopping, lines, ltimes, refused }) => {
+    const local = startRecording();
+    const event = { kind: "user-event", payload: undefined, coalesce: false } as const;
+    local.serf.setRemoteFilter({ ...acceptAll, acceptsEvent: (_, name) => name !== "refused" });
+    for (const ltime of ltimes) local.receiveSerf({ ...event, ltime, name: "deploy" });
+    if (refused !== undefined) local.receiveSerf({ ...event, ltime: refused, name: "refused" });
+    if (isStopping) local.serf.stopDeliveringUserEvents(local.cluster.now);
+    takeLines(local);
+    expect(local.serf.deferUserEvents(local.cluster.now, ltimes)).toBe(count);
+    local.cluster.flush(local.node);
+    expect(takeLines(local)).toEqual(lines);
+  },
+);
 
 test("delivers only user events that are newer than the snapshot", () => {
   const snapshot = { ...emptySnapshot, clock: 12, eventClock: 7, queryClock: 3 };
