@@ -4,7 +4,7 @@ import { OperatorError } from "../base/errors.js";
 import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
 import { neutralizeDebugSignals } from "../system/debug-signals.js";
 import { FlagError, HelpRequestedError, hasHelpFlag, parseArguments, UsageError } from "./argv.js";
-import type { CliCommand, Terminal } from "./command.js";
+import type { CliCommand, ParsedArgs, Terminal } from "./command.js";
 import { restoreLauncherEnvironment } from "./launcher-environment.js";
 import { LogOutput } from "./log-output.js";
 import { escapeControlsAndWhitespace } from "./output.js";
@@ -108,6 +108,7 @@ export async function runCommandLine(args: readonly string[], terminal: Terminal
     return await runCommand(invocation.command, invocation.rest, terminal);
   const name = argv[position] as string;
   terminal.err(`Unknown command "${escapeControlsAndWhitespace(name)}".\n`);
+  await warnAboutPastedDash(name, terminal);
   const { suggestCommand } = await import("./suggestions.js");
   const suggestion = suggestCommand(
     name,
@@ -178,7 +179,9 @@ async function runCommand(
   try {
     // A `-h` among the arguments of a supervised application is passed on to that application.
     if (command.tail !== "application" && hasHelpFlag(argv)) throw new HelpRequestedError();
-    return await command.run(parseArguments(command, argv), terminal);
+    const args = parseArguments(command, argv);
+    await warnAboutArguments(command, args, terminal);
+    return await command.run(args, terminal);
   } catch (error) {
     if (!(error instanceof HelpRequestedError)) return await printError(error, command, terminal);
     const { formatCommandHelp } = await import("./help.js");
@@ -188,12 +191,36 @@ async function runCommand(
 }
 
 /**
+ * Warns about positional arguments that were probably meant as flags. A script may parse stderr
+ * together with stdout, so only a terminal gets the warnings. The exception is a command that reads
+ * the agent's configuration, which often runs unattended and would use the wrong settings.
+ */
+async function warnAboutArguments(
+  command: CliCommand,
+  { positionals }: ParsedArgs,
+  terminal: Terminal,
+): Promise<void> {
+  const readsAgentConfig = command.options.some(({ flag }) => flag === "config-file");
+  const isInteractive = terminal.stderrColumns !== undefined;
+  if (positionals.length === 0 || !(isInteractive || readsAgentConfig)) return;
+  const { formatArgumentWarnings } = await import("./argument-warnings.js");
+  terminal.err(formatArgumentWarnings(command, positionals));
+}
+
+async function warnAboutPastedDash(name: string, terminal: Terminal): Promise<void> {
+  const { formatPastedDashWarning } = await import("./pasted-dashes.js");
+  terminal.err(formatPastedDashWarning(name));
+}
+
+/**
  * Prints an error to the same stream as Serf, because scripts depend on it: flag errors go to
  * stderr and all others to stdout.
  */
 async function printError(error: unknown, command: CliCommand, terminal: Terminal): Promise<1> {
   if (error instanceof FlagError) {
     terminal.err(`${error.message}\n`);
+    if (error.unknownFlag !== undefined)
+      await warnAboutPastedDash(`-${error.unknownFlag}`, terminal);
     const hint = await getFlagHint(error, command);
     if (hint !== "") terminal.err(`${hint}\n`);
     await showUsage(`${error.message} ${hint}`, command, terminal);

@@ -1,6 +1,7 @@
 import { memberStatuses } from "../../base/cluster/member.js";
 import type { ParsedArgs } from "../command.js";
 import { escapeControlCharacters } from "../output.js";
+import { isPastedFlag } from "../pasted-dashes.js";
 
 /** Matches text without the operators of a regular expression, which can match only itself. */
 const literalPattern = /^[\w ,-]+$/;
@@ -10,7 +11,9 @@ const literalPattern = /^[\w ,-]+$/;
  * them, so they cannot be errors.
  */
 export function listFilterHints(args: ParsedArgs): readonly string[] {
-  const hints = args.positionals.map(describeIgnoredArgument);
+  // A pasted flag has its own warning, and the argument after it is probably its value.
+  const ignored = args.positionals.some(isPastedFlag) ? [] : args.positionals;
+  const hints = ignored.map(describeIgnoredArgument);
   const status = args.string("status") ?? "";
   if (literalPattern.test(status) && !isMemberStatus(status))
     hints.push(`"${status}" is not a member status (expected alive, leaving, left or failed)`);

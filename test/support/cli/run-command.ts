@@ -34,5 +34,15 @@ export async function runCliCommand(
   return await startCommand(agent, ...args).result;
 }
 
+/** Like {@link runCliCommand}, but stderr is a terminal. */
+export async function runAtTerminal(
+  agent: Pick<TestRpcServer, "host" | "port">,
+  ...args: readonly string[]
+): Promise<CommandResult> {
+  const { result, terminal } = startCommand(agent, ...args);
+  terminal.stderrColumns = 80;
+  return await result;
+}
+
 export const successResult = (stdout: string): CommandResult => ({ code: 0, stdout, stderr: "" });
 export const failureResult = (stdout: string): CommandResult => ({ code: 1, stdout, stderr: "" });

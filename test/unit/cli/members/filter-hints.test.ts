@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { runCliCommand, startCommand } from "../../../support/cli/run-command.js";
+import { runAtTerminal, runCliCommand } from "../../../support/cli/run-command.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
 
 const statusHint = (status: string): string =>
@@ -21,7 +21,5 @@ test.for([
   const args = ["members", ...line.split(" ")];
   const piped = await runCliCommand(agent, ...args);
   expect(piped).toMatchObject({ code: 0, stderr: "" });
-  const { result, terminal } = startCommand(agent, ...args);
-  terminal.stderrColumns = 80;
-  expect(await result).toEqual({ ...piped, stderr });
+  expect(await runAtTerminal(agent, ...args)).toEqual({ ...piped, stderr });
 });
