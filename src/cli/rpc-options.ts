@@ -8,7 +8,7 @@ import {
 import { stripQuotes } from "../base/text/shell-words.js";
 import type { Millis } from "../base/units.js";
 import { RpcClient } from "../rpc/client.js";
-import type { RpcConnectOptions, RpcTimeouts } from "../rpc/connection.js";
+import { HandshakeError, type RpcConnectOptions, type RpcTimeouts } from "../rpc/connection.js";
 import { parsePortOrService } from "../system/port-number.js";
 import { HintedError } from "./argv.js";
 import { defineFlags, type FlagSpec, type ParsedArgs, type Terminal } from "./command.js";
@@ -81,8 +81,8 @@ export async function connectAgentFromFlags(
     return await connectWithRetry({ host, port, authKey, timeouts }, agentStart);
   } catch (cause) {
     const error = wrapOperatorError(connectErrorPrefix, cause);
-    if (error.code !== "GOSSIPD_ERR_CONNECTION_REFUSED") throw error;
-    const hint = `No agent is listening on ${formatHostPort(host, port)}. Start one with "${program} agent", or specify its address with -rpc-addr HOST:PORT.`;
+    const hint = explainConnectError(cause, formatHostPort(host, port), program);
+    if (hint === undefined) throw error;
     throw new HintedError(error.message, hint, { code: error.code });
   }
 }
@@ -118,6 +118,16 @@ export function runUntilInterrupted(
 ): Promise<number> {
   const stopped = waitForInterrupt(terminal).then(() => 1);
   return Promise.race([run(), stopped]);
+}
+
+/** Returns advice on how to fix a failed connection to `address`, if there is any. */
+function explainConnectError(error: unknown, address: string, program: string): string | undefined {
+  const { code } = asOperatorErrorOrRethrow(error);
+  if (code === "GOSSIPD_ERR_CONNECTION_REFUSED")
+    return `No agent is listening on ${address}. Start one with "${program} agent", or specify its address with -rpc-addr HOST:PORT.`;
+  if (!(error instanceof HandshakeError)) return undefined;
+  const alternative = code === "GOSSIPD_ERR_TIMEOUT" ? ", or the agent may be stalled" : "";
+  return `${address} may not be the agent's RPC port${alternative}. Use -rpc-addr with the agent's RPC address (default ${defaultAddress}), not its gossip, HTTP or DNS address.`;
 }
 
 /** Connects to an agent, and retries a refused connection for `timeout`. */

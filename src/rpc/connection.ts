@@ -2,7 +2,12 @@ import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { formatHostPort } from "../base/cluster/address.js";
 import { createDeferred } from "../base/deferred.js";
-import { getErrorMessage, OperatorError, type OperatorErrorCode } from "../base/errors.js";
+import {
+  asOperatorErrorOrRethrow,
+  getErrorMessage,
+  OperatorError,
+  type OperatorErrorCode,
+} from "../base/errors.js";
 import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
 import { formatDuration } from "../base/time/duration.js";
 import { type Millis, maxTimerDelay, seconds } from "../base/units.js";
@@ -77,6 +82,9 @@ interface PendingRequest {
   readonly reject: (error: Error) => void;
 }
 
+/** The peer accepted the connection, but did not respond to the handshake as an RPC server does. */
+export class HandshakeError extends OperatorError {}
+
 /** The client side of an RPC connection. Matches responses and stream records to their requests. */
 export class RpcConnection {
   readonly timeouts: RpcTimeouts;
@@ -102,7 +110,7 @@ export class RpcConnection {
     const socket = await dial(target.host, target.port, timeouts.connect);
     const connection = new RpcConnection(socket, timeouts);
     try {
-      await connection.call("handshake", rpcVersion);
+      await connection.#handshake();
       if (target.authKey !== "") await connection.call("auth", target.authKey);
     } catch (error) {
       connection.end("connection closed");
@@ -215,6 +223,15 @@ export class RpcConnection {
       () => this.end(reason, "GOSSIPD_ERR_TIMEOUT"),
       Math.min(timeout, maxTimerDelay),
     );
+  }
+
+  async #handshake(): Promise<void> {
+    const { error } = await this.sendRequest("handshake", rpcVersion, this.timeouts.answer).catch(
+      (cause: unknown) => {
+        throw new HandshakeError(asOperatorErrorOrRethrow(cause).message, { cause });
+      },
+    );
+    if (error !== "") throw toRpcError(error);
   }
 
   #receive(chunk: Buffer): void {

@@ -1,6 +1,10 @@
 import type { Member } from "../../base/cluster/member.js";
 import { createDeferred } from "../../base/deferred.js";
-import { withErrorPrefixAsync } from "../../base/errors.js";
+import {
+  asOperatorErrorOrRethrow,
+  type OperatorError,
+  withErrorPrefixAsync,
+} from "../../base/errors.js";
 import { formatDuration } from "../../base/time/duration.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { RpcClient } from "../../rpc/client.js";
@@ -128,8 +132,8 @@ async function waitFor(conditions: readonly WaitCondition[], args: ParsedArgs, t
   const startTime = performance.now();
   const progress = new StatusLine(terminal);
   let last: WaitConditionState = { isMet: false, description: "no response from the agent" };
-  /** Hint to print if the last connection attempt found no agent. */
-  let hint = "";
+  /** Why the last connection attempt failed, if it did. */
+  let connectError: OperatorError | undefined;
   let absentBalancers: readonly Member[] = [];
   const finished = createDeferred();
   const progressTimer = setInterval(showProgress, seconds(1));
@@ -155,10 +159,10 @@ async function waitFor(conditions: readonly WaitCondition[], args: ParsedArgs, t
         connect: rpcTimeout,
         answer: rpcTimeout,
       });
-      hint = "";
+      connectError = undefined;
       return agent;
     } catch (error) {
-      hint = getErrorHint(error);
+      connectError = asOperatorErrorOrRethrow(error);
       throw error;
     }
   }
@@ -181,7 +185,8 @@ async function waitFor(conditions: readonly WaitCondition[], args: ParsedArgs, t
   function showProgress(): void {
     const elapsed = Math.floor((performance.now() - startTime) / 1_000) * 1_000;
     // A refused connection is not an error until the timeout, because the agent may be starting.
-    const status = hint === "" ? last.description : "the agent is not running yet";
+    const isRefused = connectError?.code === "GOSSIPD_ERR_CONNECTION_REFUSED";
+    const status = isRefused ? "the agent is not running yet" : last.description;
     progress.show(`Waiting ${formatDuration(elapsed)}: ${escapeControlCharacters(status)}`);
   }
 
@@ -194,7 +199,7 @@ async function waitFor(conditions: readonly WaitCondition[], args: ParsedArgs, t
       `${last.isMet ? "" : `${failure}: `}${escapeControlCharacters(last.description)}\n`,
     );
     for (const line of last.details ?? []) terminal.out(`  ${escapeControlCharacters(line)}\n`);
-    if (hint !== "") terminal.err(hint);
+    terminal.err(getErrorHint(connectError));
     return last.isMet ? 0 : timeoutExitCode;
   }
 }

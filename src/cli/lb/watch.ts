@@ -11,7 +11,7 @@ import type { RpcClient } from "../../rpc/client.js";
 import { setExitHooks } from "../../system/process-exit.js";
 import { raceTimeout, scheduleTimeout, type TimeoutScheduler } from "../../system/timers.js";
 import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
-import { connectAgentFromFlags, defineFlagsWithRpc } from "../rpc-options.js";
+import { connectAgentFromFlags, defineFlagsWithRpc, getErrorHint } from "../rpc-options.js";
 import {
   createLbTextLogger,
   fetchAgentReport,
@@ -58,7 +58,7 @@ async function watch(args: ParsedArgs, terminal: Terminal): Promise<number> {
     terminal.onTerminate(resolve);
     setExitHooks({ shutDown: resolve });
   });
-  const connect = () => connectAgentFromFlags(args, terminal);
+  const connect = createConnector(args, terminal);
   const sidecar = new LbSidecar({ connect, log, after: scheduleTimeout, pollInterval: poll });
   const host = await openBalancerHost(config, { log, lockTimeout, agent: sidecar });
   try {
@@ -67,6 +67,29 @@ async function watch(args: ParsedArgs, terminal: Terminal): Promise<number> {
     await host.stop();
   }
   return 0;
+}
+
+/**
+ * Returns a function that connects to the agent. Only the first attempt that is not refused prints its
+ * hint, because the agent may still be starting, and later attempts use the same address.
+ */
+function createConnector(args: ParsedArgs, terminal: Terminal): LbSidecarDeps["connect"] {
+  let isHintDue = true;
+  return async () => {
+    try {
+      const agent = await connectAgentFromFlags(args, terminal);
+      isHintDue = false;
+      return agent;
+    } catch (error) {
+      const hint = getErrorHint(error);
+      const isRefused = asOperatorErrorOrRethrow(error).code === "GOSSIPD_ERR_CONNECTION_REFUSED";
+      if (isHintDue && !isRefused && hint !== "") {
+        terminal.err(hint);
+        isHintDue = false;
+      }
+      throw error;
+    }
+  };
 }
 
 function parseLogLevel(args: ParsedArgs): LbLogLevel {
