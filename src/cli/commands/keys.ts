@@ -4,7 +4,7 @@ import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
 import { sortEntriesByKey } from "../../base/text/compare-strings.js";
 import { createRejectedKeyReport } from "../../rpc/api.js";
 import { UsageError } from "../argv.js";
-import type { CliCommand, ParsedArgs } from "../command.js";
+import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
 import { escapeControlCharacters, escapeControlsAndWhitespace, formatColumns } from "../output.js";
 import { defineFlagsWithRpc, withAgentConnection } from "../rpc-options.js";
 
@@ -52,7 +52,7 @@ export const keysCommand: CliCommand = {
     "-list": "List all keys and the number of members on which each is installed.",
   }),
   run: async (args, terminal) => {
-    const operation = parseKeyOperation(args);
+    const operation = parseKeyOperation(args, terminal);
     const { failure, progress, success } = operationMessages[operation];
     const key = operation === "list" ? "" : args.string(operation);
     return await withAgentConnection(args, terminal, async (agent) => {
@@ -83,15 +83,21 @@ export const keysCommand: CliCommand = {
  * Returns the operation selected by the flags. Throws `UsageError` if there is none and
  * `OperatorError` if there are several.
  */
-function parseKeyOperation(args: ParsedArgs): KeyOperation {
+function parseKeyOperation(args: ParsedArgs, terminal: Terminal): KeyOperation {
   const changes = (["install", "use", "remove"] as const).filter((flag) => args.string(flag));
   const operations = args.isEnabled("list") ? ["list" as const, ...changes] : changes;
   const [name] = operations;
   if (operations.length > 1) {
     throw new OperatorError("Only one of -install, -use, -remove, or -list allowed");
   }
-  if (name === undefined) throw new UsageError("", "-install -use -remove -list");
-  return name;
+  if (name !== undefined) return name;
+  // The arguments are not quoted, because they are probably keys.
+  if (args.positionals.length > 0) {
+    terminal.err(
+      "Warning: arguments without a flag are ignored; use -list, -install KEY, -use KEY or -remove KEY.\n",
+    );
+  }
+  throw new UsageError("", "-install -use -remove -list");
 }
 
 function formatKeys(keys: ReadonlyMap<string, number>, memberCount: number): string {

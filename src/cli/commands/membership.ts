@@ -1,10 +1,12 @@
 import { OperatorError } from "../../base/errors.js";
+import { quoteValue } from "../../base/input/input-mistakes.js";
 import { describeIgnoredTagPairs, describeTagMistake } from "../../base/input/tag-mistakes.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { parseTagPairs, UsageError } from "../argv.js";
 import type { CliCommand } from "../command.js";
 import { escapeControlCharacters } from "../output.js";
+import { isPastedFlag } from "../pasted-dashes.js";
 import { callAgent, defineFlagsWithRpc, rpcFlags } from "../rpc-options.js";
 import { fetchNodeName } from "../rpc-requests.js";
 
@@ -96,6 +98,7 @@ export const tagsCommand: CliCommand = {
     "-delete KEY...": "Delete a tag if it exists.",
   }),
   run: async (args, terminal) => {
+    terminal.err(formatIgnoredTagWarnings(args.positionals));
     const remove = args.strings("delete");
     if (args.strings("set").length === 0 && remove.length === 0)
       throw new UsageError("", "-set -delete");
@@ -111,6 +114,19 @@ export const tagsCommand: CliCommand = {
     return 0;
   },
 };
+
+/** Names the flag that each positional argument of `tags` lacks. As in Serf, they are ignored. */
+function formatIgnoredTagWarnings(positionals: readonly string[]): string {
+  return positionals
+    .filter((argument) => !argument.startsWith("-") && !isPastedFlag(argument))
+    .map((argument) => {
+      const fix = argument.includes("=")
+        ? "to set a tag, put -set before it"
+        : "use -set KEY=VALUE to set a tag, or -delete KEY to delete one";
+      return `Warning: the argument ${quoteValue(argument)} is ignored; ${fix}.\n`;
+    })
+    .join("");
+}
 
 /**
  * Throws if an argument of `leave` names another member, because the wrong agent would stop. Any other
