@@ -1,6 +1,6 @@
-import { OperatorError } from "../base/errors.js";
 import { sortEntriesByKey } from "../base/text/compare-strings.js";
 import { formatLocalTime } from "../system/timers.js";
+import { HintedError } from "./argv.js";
 import type { FlagSpec, ParsedArgs, Terminal } from "./command.js";
 
 export {
@@ -8,17 +8,20 @@ export {
   escapeControlsAndWhitespace,
 } from "../base/text/escape-controls.js";
 
+/** The formats that every command with `-format` supports. */
+export const commonOutputFormats = ["text", "json"] as const;
+
 export const outputFormatFlag: FlagSpec = {
   flag: "format",
   kind: "text",
   placeholder: "FORMAT",
-  value: ["text", "json"],
+  value: commonOutputFormats,
   help: "Output format: text (default) or json.",
 };
 
 /** Returns the value of `-format`. Throws `OperatorError` if it is invalid. */
 export function parseOutputFormat(args: ParsedArgs): "text" | "json" {
-  return validateOutputFormat(["text", "json"], args.string("format") ?? "text");
+  return validateOutputFormat(commonOutputFormats, args.string("format") ?? "text");
 }
 
 /**
@@ -31,14 +34,18 @@ export function createResultPrinter(args: ParsedArgs, terminal: Terminal) {
     terminal.out(isJson ? `${formatGoJson(value)}\n` : text());
 }
 
-/** Returns `name` typed as one of `formats`. Throws `OperatorError` if it is not one of them. */
+/**
+ * Returns `name` typed as one of `formats`. If it is not one of them, throws an `OperatorError` with
+ * `message`, and a hint that lists them.
+ */
 export function validateOutputFormat<Format extends string>(
   formats: readonly Format[],
   name: string,
-) {
+  message = `Encoding error: Invalid output format ${JSON.stringify(name)}`,
+): Format {
   const format = formats.find((candidate) => candidate === name);
   if (format !== undefined) return format;
-  throw new OperatorError(`Encoding error: Invalid output format ${JSON.stringify(name)}`);
+  throw new HintedError(message, `Use one of these formats: ${formats.join(", ")}.`);
 }
 
 /**

@@ -3,10 +3,13 @@ import { parseTagPairs, UsageError } from "../argv.js";
 import { type CliCommand, defineFlags, type ParsedArgs, type Terminal } from "../command.js";
 import { listFilterHints } from "../members/filter-hints.js";
 import { fetchMemberListing, formatMembersJson, formatMembersText } from "../members/list.js";
-import { validateOutputFormat } from "../output.js";
+import { commonOutputFormats, validateOutputFormat } from "../output.js";
 import { defineFlagsWithRpc, withAgentConnection } from "../rpc-options.js";
 
-const formats = ["text", "json", "csv", "hosts", "env", "template"] as const;
+/** The formats that apply only to a plain listing, without `-agree` or `-watch`. */
+const listingFormats = ["csv", "hosts", "env", "template"] as const;
+
+const formats = [...commonOutputFormats, ...listingFormats] as const;
 
 const roleWarning = "Deprecation warning: 'Role' has been replaced with 'Tags'\n";
 
@@ -141,7 +144,7 @@ async function listMembers(
 }
 
 function requireTextOrJson(formatName: string, flag: string): "text" | "json" {
-  const format = validateOutputFormat(formats, formatName);
-  if (format === "text" || format === "json") return format;
-  throw new UsageError(`${flag} requires -format text or json.`);
+  if (listingFormats.some((format) => format === formatName))
+    throw new UsageError(`${flag} requires -format text or json.`);
+  return validateOutputFormat(commonOutputFormats, formatName);
 }

@@ -1,4 +1,3 @@
-import { OperatorError } from "../../base/errors.js";
 import type { RpcQueryParams, RpcQueryReply } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { validateRelayFactor } from "../../rpc/messages.js";
@@ -6,10 +5,12 @@ import type { QueryRequest } from "../../rpc/query-members.js";
 import { parseTagPairs } from "../argv.js";
 import type { CliCommand, Terminal } from "../command.js";
 import {
+  commonOutputFormats,
   escapeControlCharacters,
   formatGoJson,
   outputFormatFlag,
   toSortedObject,
+  validateOutputFormat,
 } from "../output.js";
 import { defineFlagsWithRpc, runUntilInterrupted, withAgentConnection } from "../rpc-options.js";
 import { fetchMembers, getAliveMemberNames, sendQuery } from "../rpc-requests.js";
@@ -56,7 +57,7 @@ export const queryCommand: CliCommand = {
     };
     const format = args.string("format") ?? "text";
     return await withAgentConnection(args, terminal, async (agent) => {
-      if (!["text", "json"].includes(format)) throw new OperatorError(`Invalid format: ${format}`);
+      validateOutputFormat(commonOutputFormats, format, `Invalid format: ${format}`);
       const runQuery = format === "json" ? runJsonQuery : runTextQuery;
       return await runUntilInterrupted(terminal, async () => {
         const awaited = args.isEnabled("early")

@@ -167,8 +167,6 @@ test.for([
 
 test.for([
   [["members", "-name", "("], "Error retrieving members: Failed to compile regex: (\n"],
-  [["members", "-format=xml"], 'Encoding error: Invalid output format "xml"\n'],
-  [["info", "-format=xml"], 'Encoding error: Invalid output format "xml"\n'],
   [["monitor", "-log-level=loud"], "Error starting monitor: Unknown log level: LOUD\n"],
   [["members", "-rpc-addr="], "Error connecting to Serf agent: dial tcp: missing address\n"],
   [

@@ -72,7 +72,6 @@ test.for([
 );
 
 test.for([
-  [["query", "-format=xml", "a"], "Invalid format: xml\n"],
   [["query", "-relay-factor=256", "a"], "Relay factor must be between 0 and 255\n"],
   [["query", "-relay-factor=-1", "a"], "Relay factor must be between 0 and 255\n"],
   [["keys", "-list", "-use=a"], "Only one of -install, -use, -remove, or -list allowed\n"],

@@ -197,7 +197,6 @@ test.for([
   [["-repeat=0"], "-repeat=0: must be a number from 1 to 1000"],
   [["-seed=-1"], "-seed=-1: must be a number from 0 to 4294967295"],
   [["-latency=-5ms"], "-latency=-5ms: must be a duration from 0s to 24h"],
-  [["-format=xml"], 'Encoding error: Invalid output format "xml"'],
   [
     ["-nodes=10", "-kill=50%", "-stall=40%"],
     "-nodes=10: the scenario kills, stalls or removes 10 members, but at least 2 must be unaffected",

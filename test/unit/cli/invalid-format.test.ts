@@ -1,0 +1,36 @@
+import { expect, test } from "vitest";
+import { flattenCommandTree, loadCommandTree } from "../../../src/cli/completion/command-tree.js";
+import { commandRegistry } from "../../../src/cli/registry.js";
+import { runCliCommand } from "../../support/cli/run-command.js";
+import { TestRpcServer } from "../../support/rpc/test-server.js";
+
+const names = flattenCommandTree(await loadCommandTree(commandRegistry))
+  .filter(({ command }) => command.options.some(({ flag }) => flag === "format"))
+  .map(({ command }) => command.name);
+
+const error = 'Encoding error: Invalid output format "yaml"\n';
+const hint = "Use one of these formats: text, json.\n";
+
+/** The commands that need an argument, or whose result differs from the usual one. */
+const exceptions: Readonly<Record<string, object>> = {
+  members: { stderr: "Use one of these formats: text, json, csv, hosts, env, template.\n" },
+  query: { args: ["load"], stdout: "Invalid format: yaml\n" },
+  why: { args: ["web1"] },
+  "lb status": { code: 2, stdout: "", stderr: error + hint },
+};
+
+test.for([...names, "members -watch", "members -agree"])(
+  "%s -format yaml lists the valid formats on stderr",
+  async (name) => {
+    const { args = [], ...expected } = {
+      code: 1,
+      stdout: error,
+      stderr: hint,
+      ...exceptions[name],
+    };
+    const agent = await TestRpcServer.start();
+    expect(await runCliCommand(agent, ...name.split(" "), "-format=yaml", ...args)).toEqual(
+      expected,
+    );
+  },
+);
