@@ -1,8 +1,10 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { balancerTagName, type Member } from "../base/cluster/member.js";
+import type { Bytes } from "../base/units.js";
 import type { BalancerDrainAckDeps } from "../lb/cluster/balancer-acks.js";
 import type { RpcClient } from "../rpc/client.js";
 import { type QueryRequest, queryMembers } from "../rpc/query-members.js";
+import { sendBuiltinQuery } from "./rpc-requests.js";
 
 /** Adapts an RPC client to the interface used to wait for balancer acknowledgements. */
 export function createBalancerCluster(agent: RpcClient): BalancerDrainAckDeps {
@@ -27,6 +29,19 @@ export function addressToBalancers(
   awaited: readonly string[],
 ): Pick<QueryRequest, "awaited" | "filterTags"> {
   return { filterTags: new Map([[balancerTagName, "."]]), awaited };
+}
+
+/** Asks the balancers on `hosts` about `node`. Resolves with the responses, keyed by host. */
+export function queryVerdicts(
+  agent: RpcClient,
+  node: string,
+  hosts: readonly string[],
+): Promise<ReadonlyMap<string, Bytes>> {
+  return sendBuiltinQuery(agent, {
+    name: "lb-drained",
+    payload: node,
+    ...addressToBalancers(hosts),
+  });
 }
 
 function listBalancerMembers(agent: RpcClient, status: string): Promise<readonly Member[]> {

@@ -15,7 +15,7 @@ import {
 import { formatVerdict, needsAttention } from "../lb/model/verdict.js";
 import type { MemberFilter } from "../rpc/api.js";
 import type { RpcClient } from "../rpc/client.js";
-import { addressToBalancers } from "./balancer-cluster.js";
+import { addressToBalancers, queryVerdicts } from "./balancer-cluster.js";
 import { queryMemberListDigests } from "./members/agreement.js";
 import { escapeControlCharacters } from "./output.js";
 import { fetchMembers, getAliveMemberNames, sendBuiltinQuery } from "./rpc-requests.js";
@@ -153,14 +153,6 @@ async function describeUnusedMembers(
     return isUnused ? `${name} is not in any pool` : [];
   });
   return (await Promise.all(descriptions)).flat();
-}
-
-function queryVerdicts(agent: RpcClient, node: string, hosts: readonly string[]) {
-  return sendBuiltinQuery(agent, {
-    name: "lb-drained",
-    payload: node,
-    ...addressToBalancers(hosts),
-  });
 }
 
 function unmet(description: string): WaitConditionState {

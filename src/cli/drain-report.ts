@@ -5,6 +5,7 @@ import { pluralize } from "../base/text/format-text.js";
 import { formatDuration } from "../base/time/duration.js";
 import type { BalancerDrainAck, DrainTargetState, DrainWait } from "../lb/cluster/balancer-acks.js";
 import { formatVerdict } from "../lb/model/verdict.js";
+import type { DrainResponse } from "../lb/report/status.js";
 import type { Terminal } from "./command.js";
 import { escapeControlCharacters } from "./output.js";
 
@@ -79,7 +80,11 @@ export function printDrainResult(
 }
 
 /** A pool that selects a member reports it as missing, or gives a reason for leaving it out. */
-function isUnselected({ missing, reason, verdict }: BalancerDrainAck): boolean {
+export function isUnselected({
+  missing,
+  reason,
+  verdict,
+}: BalancerDrainAck | DrainResponse): boolean {
   return verdict === "out" && !missing && reason === undefined;
 }
 

@@ -1,10 +1,11 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { stateTagName } from "../../base/cluster/member.js";
-import { OperatorError, withErrorPrefixAsync } from "../../base/errors.js";
+import { ignoreOperatorError, OperatorError, withErrorPrefixAsync } from "../../base/errors.js";
 import { formatDuration } from "../../base/time/duration.js";
 import { type Millis, seconds } from "../../base/units.js";
 import {
   announceDrainDeadline,
+  type BalancerDrainAck,
   type DrainWait,
   waitForBalancerDrainAcks,
 } from "../../lb/cluster/balancer-acks.js";
@@ -155,9 +156,32 @@ async function waitForBalancers(
   progress.clear();
   const absent = await listAbsentBalancers(agent);
   printDrainResult(wait, acks, absent, terminal);
+  // The pools of an absent balancer are unknown.
+  if (wait.target === "out" && absent.length === 0)
+    await warnIfUnselected(agent, wait.node, acks, terminal);
   // A balancer that has left may have been retired on purpose.
   if (acks.length === 0) return absent.some(({ status }) => status === "failed") ? 1 : 0;
   return acks.every(({ done }) => done) ? 0 : 1;
+}
+
+/**
+ * Warns if no pool selects `node`, as happens when the name is omitted on a balancer's host. Only a
+ * terminal gets the warning, because a script may drain every host regardless of its role.
+ */
+async function warnIfUnselected(
+  agent: RpcClient,
+  node: string,
+  acks: readonly BalancerDrainAck[],
+  terminal: Terminal,
+): Promise<void> {
+  if (terminal.stderrColumns === undefined) return;
+  const { confirmNoPoolSelects } = await import("../pool-selection.js");
+  // The drain is complete, so a failure of this check must not change the exit code.
+  if (!(await confirmNoPoolSelects(agent, node, acks).catch(ignoreOperatorError))) return;
+  const name = escapeControlCharacters(node);
+  terminal.err(
+    `Warning: no pool selects ${name}. If you meant another member, run "gossipd ready ${name}" and repeat the command with that member's name.\n`,
+  );
 }
 
 /** Sends the drain deadline to the balancers when the command does not wait for the drain. */
