@@ -81,7 +81,7 @@ function createStateCommand(
       "-timeout DURATION":
         state === "ready"
           ? `Maximum time to wait for the load balancers (default ${formatDuration(defaultTimeout)}).`
-          : `Maximum time that in-flight requests may take before a load balancer of -lb closes their connections (default ${formatDuration(defaultTimeout)}). If a pool sets drain_limit, its connections are closed after that time instead.`,
+          : `Maximum time that in-flight requests may take before a load balancer of -lb closes their connections (default ${formatDuration(defaultTimeout)}). The command can take up to ${formatDuration(closeTimeout)} longer, while it waits for them to close. If a pool sets drain_limit, its connections are closed after that time instead.`,
       "-no-wait": "Update the tag without waiting for the load balancers.",
     }),
     run: async (args, terminal) => {

@@ -317,3 +317,8 @@ test("ready says that no pool selects a member that every balancer reports as ou
     stdout: expect.stringContaining("No load balancer reports a pool that selects web1."),
   });
 });
+
+test.for(["drain", "maint"])("%s -h says how long it can outlast -timeout", async (command) => {
+  const { stdout } = await runCliCommand(await startFakeCluster(), command, "-h");
+  expect(stdout.replace(/\s+/g, " ")).toContain("The command can take up to 3s longer");
+});
