@@ -13,6 +13,7 @@ import {
   readHereDocument,
   root,
 } from "../../support/docs/doc-pages.js";
+import { readReservedMebibytes } from "../../support/docs/reserved-memory.js";
 
 const linkedPages = [...docPages, "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"];
 
@@ -63,6 +64,20 @@ test("the tutorial's haproxy.cfg is the README's, apart from comments and the li
     settings.replace("127.0.0.1", ""),
   );
 });
+
+test("the production checklist's haproxy.cfg is the tutorial's, apart from timeout server", () => {
+  const settings = readHereDocument("docs/tutorial.md", "haproxy.cfg");
+  expect(readCodeBlocks("docs/production.md", "haproxy")).toEqual([
+    settings.replace("timeout server 30s", "timeout server 35s"),
+  ]);
+});
+
+test.for(["README.md", "docs/production.md"])(
+  "%s reserves as much memory as the containers guide",
+  (page) => {
+    expect(readDocPage(page)).toContain(` ${readReservedMebibytes()} MiB `);
+  },
+);
 
 test.for(["docker-compose.s6.yml", "s6/web/services/gossipd/run", "s6/ha/services/gossipd/run"])(
   "the containers guide prints the lab's %s, apart from a header comment",
