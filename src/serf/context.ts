@@ -9,6 +9,7 @@ import { Membership } from "./membership.js";
 import { createVersionVector } from "./membership-record.js";
 import { QueryInbox } from "./queries/query-inbox.js";
 import { QueryManager } from "./queries/query-manager.js";
+import { getHighestEventClock } from "./snapshot/snapshot.js";
 import { UserEventManager } from "./user-events.js";
 
 /**
@@ -63,7 +64,7 @@ export function createSerfContext(
   ctx.swim = new Swim(swimConfig, createSwimHost(ctx, host), createDelegate(ctx));
   if (snapshot !== undefined) {
     clocks.member.witness(snapshot.clock);
-    clocks.event.witness(snapshot.eventClock);
+    clocks.event.witness(getHighestEventClock(snapshot));
     clocks.query.witness(snapshot.queryClock);
     ctx.userEvents.recent.ignoreBefore(nextLamportTime(snapshot.eventClock));
     ctx.inbox.recent.ignoreBefore(nextLamportTime(snapshot.queryClock));

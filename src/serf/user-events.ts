@@ -15,6 +15,7 @@ import type { BroadcastQueues } from "./broadcast-queues.js";
 import { DedupBuffer, recordDroppedMessage } from "./dedup-buffer.js";
 import type { UserEvent } from "./events.js";
 import { EventCutoff } from "./extensions/event-cutoff.js";
+import { nextLamportTime } from "./lamport-clock.js";
 import { type CoalescePeriods, CoalesceWindow } from "./member-event-coalescer.js";
 import { checkBroadcastSize } from "./packet-size.js";
 
@@ -199,7 +200,11 @@ export class UserEventManager {
 
   #deliver(now: Instant, { ltime, name, payload, coalesce }: UserEventMessage): void {
     if (!this.#isDelivering) return;
-    const { counters, meter, recorder } = this.#ctx;
+    const { config, counters, meter, recorder } = this.#ctx;
+    // An event that the previous run has deferred must not follow a newer one, which it could undo.
+    const lastDeferred = config.snapshot?.rewoundFrom;
+    if (lastDeferred !== undefined)
+      this.recent.ignoreBefore(Math.min(ltime, nextLamportTime(lastDeferred)));
     counters.userEvents += 1;
     recorder?.witness("event-clock", ltime);
     meter.count(`serf.events.${name}`);

@@ -27,6 +27,11 @@ export interface SnapshotState {
   readonly joinedAfterEventClock: ReadonlySet<string>;
   readonly clock: LamportTime;
   readonly eventClock: LamportTime;
+  /**
+   * The highest earlier value of the event clock, if the clock was moved back and has not caught up.
+   * The events between the two times were received, but left to the next start.
+   */
+  readonly rewoundFrom?: LamportTime | undefined;
   readonly queryClock: LamportTime;
 }
 
@@ -79,8 +84,8 @@ export function replaySnapshot(text: string, rejoinAfterLeave: boolean): Snapsho
     if (record !== undefined) accumulator.add(record);
     else if (unknown.length < maxReportedLines) unknown.push(line);
   }
-  const { alive, clock, eventClock, joinedAfterEventClock, queryClock } = accumulator;
-  return { alive, joinedAfterEventClock, clock, eventClock, queryClock, unknown };
+  const { alive, clock, eventClock, joinedAfterEventClock, queryClock, rewoundFrom } = accumulator;
+  return { alive, joinedAfterEventClock, clock, eventClock, rewoundFrom, queryClock, unknown };
 }
 
 /**
@@ -93,12 +98,19 @@ export function coversSkippedEvents(state: SnapshotState, name: string): boolean
   return state.alive.has(name) && !state.joinedAfterEventClock.has(name);
 }
 
+/** Returns the time of the latest user event that the node has received, whether or not it was handled. */
+export function getHighestEventClock({ eventClock, rewoundFrom }: SnapshotState): LamportTime {
+  return rewoundFrom ?? eventClock;
+}
+
 /** Serializes `state` as a compacted snapshot file. The event clock keeps its place among the members. */
 export function formatCompactedSnapshot(state: SnapshotState): string {
   const before: SnapshotRecord[] = [];
   const after: SnapshotRecord[] = [];
   for (const [name, address] of state.alive)
     (state.joinedAfterEventClock.has(name) ? after : before).push({ kind: "alive", name, address });
+  if (state.rewoundFrom !== undefined)
+    before.push({ kind: "event-clock", ltime: state.rewoundFrom });
   const records: SnapshotRecord[] = [
     ...before,
     { kind: "event-clock", ltime: state.eventClock },
@@ -147,6 +159,7 @@ export class SnapshotAccumulator implements SnapshotState {
   readonly #rejoinAfterLeave: boolean;
   clock: LamportTime = 0;
   eventClock: LamportTime = 0;
+  rewoundFrom: LamportTime | undefined;
   queryClock: LamportTime = 0;
 
   /**
@@ -159,6 +172,7 @@ export class SnapshotAccumulator implements SnapshotState {
     for (const [name, address] of state.alive) this.alive.set(name, address);
     for (const name of state.joinedAfterEventClock) this.joinedAfterEventClock.add(name);
     for (const kind of clockKinds) this[clockFields[kind]] = state[clockFields[kind]];
+    this.rewoundFrom = state.rewoundFrom;
   }
 
   add(record: SnapshotRecord): void {
@@ -168,13 +182,18 @@ export class SnapshotAccumulator implements SnapshotState {
     } else if (record.kind === "not-alive") {
       this.alive.delete(record.name);
       this.joinedAfterEventClock.delete(record.name);
+    } else if (record.kind === "event-clock") {
+      const highest = getHighestEventClock(this);
+      this.rewoundFrom = record.ltime < highest ? highest : undefined;
+      this.eventClock = record.ltime;
+      this.joinedAfterEventClock.clear();
     } else if (record.kind !== "leave") {
       this[clockFields[record.kind]] = record.ltime;
-      if (record.kind === "event-clock") this.joinedAfterEventClock.clear();
     } else if (!this.#rejoinAfterLeave) {
       this.alive.clear();
       this.joinedAfterEventClock.clear();
       for (const kind of clockKinds) this[clockFields[kind]] = 0;
+      this.rewoundFrom = undefined;
     }
   }
 }

@@ -1,6 +1,10 @@
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { acceptAll } from "../../../../src/serf/remote-filter.js";
-import { formatSnapshotRecord } from "../../../../src/serf/snapshot/snapshot.js";
+import {
+  formatCompactedSnapshot,
+  formatSnapshotRecord,
+  replaySnapshot,
+} from "../../../../src/serf/snapshot/snapshot.js";
 import { timingProfiles } from "../../../../src/swim/config.js";
 import { encodeQueryFilter } from "../../../../src/wire/serf-codec.js";
 import { emptySnapshot } from "../../../support/cluster/serf-cluster.js";
@@ -193,6 +197,51 @@ test.for([
     expect(takeLines(local)).toEqual(lines);
   },
 );
+
+describe("a node that has deferred the events 3 to 5", () => {
+  const slot = (ltime) => ({ ltime, events: [{ name: `v${ltime}`, payload: undefined, age: 0 }] });
+  const peerState = remoteState({ eventLtime: 8, events: [2, 3, 4, 5, 7].map(slot) });
+  const listDelivered = ({ node }: SerfHarness) =>
+    node.events.filter(({ kind }) => kind === "user").map(({ ltime, name }) => `${name}@${ltime}`);
+
+  function receiveEvent(local: SerfHarness, ltime: number): void {
+    local.receiveSerf({ kind: "user-event", ltime, name: `v${ltime}`, coalesce: false });
+  }
+
+  function restart(): SerfHarness {
+    const local = startRecording();
+    local.receiveAlive("peer", 2);
+    for (const ltime of [2, 3, 4, 5]) receiveEvent(local, ltime);
+    local.serf.stopDeliveringUserEvents(local.cluster.now);
+    local.serf.deferUserEvents(local.cluster.now, [3, 4, 5]);
+    local.cluster.flush(local.node);
+    const text = formatCompactedSnapshot(local.node.snapshot);
+    return new SerfHarness({ snapshot: replaySnapshot(text, false) });
+  }
+
+  test("delivers them in order when it rejoins, even from a compacted snapshot", () => {
+    const local = restart();
+    local.pushPull(peerState, true);
+    expect(listDelivered(local)).toEqual(["v3@3", "v4@4", "v5@5", "v7@7"]);
+  });
+
+  test("gives its own new event a later time, and does not deliver them after it", () => {
+    const local = restart();
+    local.serf.userEvent(local.cluster.now, "own", text(""), false);
+    local.pushPull(peerState, true);
+    expect(listDelivered(local)).toEqual(["own@6", "v7@7"]);
+  });
+
+  test.for([
+    { gossiped: 4, delivered: ["v4@4", "v5@5", "v7@7"] },
+    { gossiped: 9, delivered: ["v9@9", "v7@7"] },
+  ])("delivers $delivered if event $gossiped arrives first", ({ delivered, gossiped }) => {
+    const local = restart();
+    receiveEvent(local, gossiped);
+    local.pushPull(peerState, true);
+    expect(listDelivered(local)).toEqual(delivered);
+  });
+});
 
 test("delivers only user events that are newer than the snapshot", () => {
   const snapshot = { ...emptySnapshot, clock: 12, eventClock: 7, queryClock: 3 };
