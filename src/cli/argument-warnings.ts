@@ -37,11 +37,13 @@ export function formatArgumentWarnings(
   command: CliCommand,
   positionals: readonly string[],
 ): string {
-  const hasApplication = command.tail === "application";
   // The arguments after an application's name belong to the application.
-  const pasted = (hasApplication ? positionals.slice(0, 1) : positionals).filter(isPastedFlag);
+  if (command.tail === "application")
+    return positionals.slice(0, 1).filter(isPastedFlag).map(formatPastedDashWarning).join("");
+  // Without an application, a lone dash is more likely a payload than a mistyped `--`.
+  const pasted = positionals.filter((argument) => argument.length > 1 && isPastedFlag(argument));
   // A path that follows a pasted flag is probably the value of that flag.
-  if (hasApplication || pasted.length > 0) return pasted.map(formatPastedDashWarning).join("");
+  if (pasted.length > 0) return pasted.map(formatPastedDashWarning).join("");
   return positionals.map((argument) => formatUnreadPathWarning(command, argument)).join("");
 }
 

@@ -116,4 +116,9 @@ describe("a pasted dash", () => {
     const run = commands.find(({ name }) => name === "run");
     expect(formatArgumentWarnings(run, positionals)).toBe(expected);
   });
+
+  test("accepts a lone dash as an event's payload", () => {
+    const event = commands.find(({ name }) => name === "event");
+    expect(formatArgumentWarnings(event, ["deploy", "—"])).toBe("");
+  });
 });
