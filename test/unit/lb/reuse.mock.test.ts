@@ -41,7 +41,16 @@ function disableReuse(): void {
   });
 }
 
-/** Returns the file, the status and the responses to drain queries at every change of the status. */
+/** A history with no more than this number of distinct records would compare too little. */
+const trivialRecordCount = 20;
+
+const minSteps = 70;
+const maxSteps = 700;
+
+/**
+ * Returns the file, the status and the responses to drain queries at every change of the status.
+ * With some seeds, few of the actions change the status, so the history continues until enough have.
+ */
 async function recordHistory(profile: HistoryProfile, seed: number): Promise<readonly string[]> {
   const history = await History.start({ ...profile, invariants: [] }, seed);
   const { harness } = history.world;
@@ -50,7 +59,9 @@ async function recordHistory(profile: HistoryProfile, seed: number): Promise<rea
     const drains = profile.nodes.slice(0, 3).map((node) => harness.balancer.drainStatus(node));
     records.push(JSON.stringify([harness.file.text, harness.status, drains]));
   };
-  for (let step = 0; step < 70; step += 1) await history.step();
+  const isTrivial = () => new Set(records).size <= trivialRecordCount;
+  for (let step = 0; step < minSteps || (step < maxSteps && isTrivial()); step += 1)
+    await history.step();
   return records;
 }
 
@@ -68,7 +79,7 @@ test.for(seeds(1).flatMap((seed) => profiles.map((it) => ({ ...it, seed }))))(
     const recomputed = await recordHistory(profile, seed);
     // The two runs are trivially equal if the balancer uses other copies of the mocked modules.
     expect(VerdictTable.prototype.hasInputs).toHaveBeenCalled();
-    expect(new Set(recomputed).size).toBeGreaterThan(20);
+    expect(new Set(recomputed).size).toBeGreaterThan(trivialRecordCount);
     for (const [index, record] of recomputed.entries()) expect(reused[index]).toBe(record);
     expect(reused).toHaveLength(recomputed.length);
   },
