@@ -1,5 +1,6 @@
+import { execFileSync } from "node:child_process";
 import { expect, test } from "vitest";
-import { IdleGcScheduler, v8GcHooks } from "../../../../src/agent/components/idle-gc.js";
+import { IdleGcScheduler } from "../../../../src/agent/components/idle-gc.js";
 import { minutes, seconds } from "../../../../src/base/units.js";
 
 const megabyte = 2 ** 20;
@@ -104,13 +105,19 @@ test("does not run garbage collection after being stopped", () => {
 });
 
 test("releases unreachable objects with the real garbage collector", () => {
-  // Keep the objects reachable until they are measured, so that V8 does not collect them first.
-  const retained = new Set<object>();
-  const fill = (): void =>
-    void retained.add(Array.from({ length: 1e6 }, (_, index) => ({ index })));
-  fill();
-  const before = v8GcHooks.committedBytes();
-  retained.clear();
-  v8GcHooks.collect();
-  expect(v8GcHooks.committedBytes()).toBeLessThan(before - 2 * megabyte);
+  // The hooks set V8 flags for the whole process, which would slow down the worker's later tests.
+  const module = new URL("../../../../dist/src/agent/components/idle-gc.js", import.meta.url);
+  const program = `
+    import { v8GcHooks } from "${module}";
+    // Keep the objects reachable until they are measured, so that V8 does not collect them first.
+    const retained = new Set();
+    const fill = () => void retained.add(Array.from({ length: 1e6 }, (_, index) => ({ index })));
+    fill();
+    const before = v8GcHooks.committedBytes();
+    retained.clear();
+    v8GcHooks.collect();
+    process.stdout.write(String(before - v8GcHooks.committedBytes()));
+  `;
+  const released = Number(execFileSync(process.execPath, ["--input-type=module", "-e", program]));
+  expect(released).toBeGreaterThan(2 * megabyte);
 });
