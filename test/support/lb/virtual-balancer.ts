@@ -201,6 +201,8 @@ export async function createSyncedBalancer(
 ): Promise<VirtualBalancer> {
   const harness = new VirtualBalancer(changes, runtime);
   for (const name of names) harness.setMember(name);
+  // Nothing is applied while the membership settles, and each poll would build the whole status.
+  await harness.host.advance(settleTime);
   await harness.host.until("in sync", () => harness.isInSync);
   await harness.host.advance(3_000);
   return harness;
