@@ -1,7 +1,6 @@
 import { cpSync, existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { expect } from "vitest";
 import type { ServerStatus } from "../../src/lb/report/status.js";
 import { agentTest } from "../support/agent/agent-fixture.js";
 import { runCli } from "../support/agent/agents.js";
@@ -11,6 +10,23 @@ import { closedPort } from "../support/system/ports.js";
 /** One directory per version, containing the files that ./record captured from that release. */
 const releases = fileURLToPath(new URL("../fixtures/releases/", import.meta.url));
 
+/** The tests mostly wait for their agents. A pool takes 12 s to report a missed departure. */
+const test = agentTest.concurrent;
+
+/** Each poll starts the CLI, so frequent polls would take the CPU from the agents. */
+const polling = { interval: 250 };
+
+/**
+ * Lists the releases that recorded `path`. Without `CI=true`, which the CI scripts set, only the
+ * oldest and the newest are listed.
+ */
+function listReleases(path: string): string[] {
+  const names = readdirSync(releases)
+    .filter((name) => existsSync(join(releases, name, path)))
+    .sort((a, b) => a.localeCompare(b, "en", { numeric: true }));
+  return process.env.CI === "true" ? names : [names[0], names.at(-1)];
+}
+
 /** Copies recorded files. The snapshot's port is replaced, or the agent would contact a developer's own. */
 function copyState(source: string, directory: string): void {
   cpSync(source, directory, { recursive: true });
@@ -18,9 +34,9 @@ function copyState(source: string, directory: string): void {
   writeFileSync(snapshot, readFileSync(snapshot, "utf8").replaceAll(":7946", `:${closedPort}`));
 }
 
-agentTest.for(readdirSync(releases))(
+test.for(listReleases("stored"))(
   "an agent starts from all the state files of release %s",
-  async (release, { directory, start }) => {
+  async (release, { directory, expect, start }) => {
     const storedPath = (name: string): string => join(directory, name);
     const readFixture = (name: string): string =>
       readFileSync(join(releases, release, "stored", name), "utf8");
@@ -91,17 +107,15 @@ agentTest.for(readdirSync(releases))(
           ({ desired, node }) => node === "web3" && desired?.cause === "overridden",
         );
       },
-      { last: () => servers },
+      { ...polling, last: () => servers },
     );
     expect(agent.output).not.toMatch(/unreadable|made anew|Unrecognized|\[ERR\]/);
   },
 );
 
-agentTest.for(
-  readdirSync(releases).filter((name) => existsSync(join(releases, name, "stored/edge"))),
-)(
+test.for(listReleases("stored/edge"))(
   "an agent restores the maintenance, pauses and services of release %s",
-  async (release, { directory, start }) => {
+  async (release, { directory, expect, start }) => {
     copyState(join(releases, release, "stored/edge"), directory);
     // A balancer ignores state that was saved for another config file.
     for (const name of readdirSync(directory, { recursive: true, encoding: "utf8" })) {
@@ -127,7 +141,7 @@ agentTest.for(
     expect((await runJson("info")).tags).toMatchObject({ state: "maint" });
     const service = { name: "gossipd_app", hosts: ["app.example.com", "shop.example.com"] };
     await expect
-      .poll(async () => (await runJson("lb", "status")).balancers)
+      .poll(async () => (await runJson("lb", "status")).balancers, polling)
       .toMatchObject([
         { condition: "paused", pools: [{ name: "app" }, { name: "hashed" }, service] },
         { condition: "paused", pools: [{ name: "app" }, service] },
@@ -137,11 +151,9 @@ agentTest.for(
   },
 );
 
-agentTest.for(
-  readdirSync(releases).filter((name) => existsSync(join(releases, name, "stored/pool"))),
-)(
+test.for(listReleases("stored/pool"))(
   "a handler pool restores the servers and overrides of release %s",
-  async (release, { directory, start }) => {
+  async (release, { directory, expect, start }) => {
     copyState(join(releases, release, "stored/pool"), directory);
     // The pool checks the servers that it remembers, and must not reach a developer's own.
     const notes = join(directory, "snapshot.pool/notes-handlers.json");
