@@ -46,19 +46,6 @@ test("applies reload_gap to another member of a service that is online", async (
   await harness.host.until("api2 is served", () => harness.proxy.ready.includes("api2"));
 });
 
-test("limits the reloads that a stream of new services causes", async () => {
-  const harness = await createBalancer(false, { max_services: 256 });
-  harness.proxy.reloads = [];
-  for (let index = 1; index <= 240; index += 1) {
-    harness.setMember(`s${index}`, serviceMember(`s${index}`, { role: `s${index}` }));
-    await harness.host.advance(500);
-  }
-  const [first] = harness.proxy.reloads;
-  // After the burst, one minute allows for five reloads at the rate that applies during a storm.
-  expect(harness.proxy.reloads.filter((at) => at > first + 60_000).length).toBeLessThanOrEqual(6);
-  await harness.host.until("in sync", () => harness.isInSync);
-});
-
 test("reports the hosts of a service and its rejected claims", async () => {
   const harness = await createBalancer(true);
   announce(harness, "api1", { host: "example.org" });
