@@ -9,6 +9,7 @@ import {
   web1,
   web2,
 } from "../../support/dns/query-helpers.js";
+import { sampleSize } from "../../support/seeds.js";
 
 /** Encodes a question. Each character of a label stands for one byte. */
 function encodeQuestion(labels: readonly string[], type = 1, questionClass = 1): Buffer {
@@ -146,5 +147,5 @@ test.for([
     for (const record of authorities)
       expect(["gossipd", name]).toContain(record.name.toLowerCase());
   });
-  fc.assert(property, { numRuns: 2_000 });
+  fc.assert(property, { numRuns: sampleSize(2_000) });
 });

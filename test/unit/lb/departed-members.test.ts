@@ -4,7 +4,7 @@ import { History, type HistoryProfile } from "../../support/lb/history.js";
 import { enableProbes, listWebServers } from "../../support/lb/history-profiles.js";
 import { member, primaryPool } from "../../support/lb/policy.js";
 import { sampleBalancer } from "../../support/lb/samples.js";
-import { seeds } from "../../support/seeds.js";
+import { sampleSize, seeds } from "../../support/seeds.js";
 
 /* A departed member stays listed for a day, while other members reuse its address. */
 
@@ -74,7 +74,7 @@ const setups = [
   { name: "an exclusive pool", world: { members: ["web1"], config: { pools: exclusivePools } } },
 ];
 
-test.for(seeds(2).flatMap((seed) => setups.map((setup) => ({ ...setup, seed }))))(
+test.for(seeds(sampleSize(2)).flatMap((seed) => setups.map((setup) => ({ ...setup, seed }))))(
   "departed members at the same addresses change no server, drain or DNS answer with $name (SEED=$seed)",
   async ({ seed, world }) => {
     const fresh = await recordHistory(createProfile(world), seed, []);

@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { seconds } from "../../../src/base/units.js";
 import { type ClusterNode, SerfCluster } from "../../support/cluster/serf-cluster.js";
+import { sampleSeeds } from "../../support/seeds.js";
 
 /**
  * Makes the nodes leave `stagger` ms apart. Returns how long each leave took and the warnings
@@ -28,7 +29,7 @@ function leaveTogether(
 }
 
 describe.for([0, 150, 400, 700, 1_000, 1_300])("members leaving %i ms apart", (stagger) => {
-  test.for([1, 2, 3, 4, 5])(
+  test.for(sampleSeeds([1, 2, 3, 4, 5]))(
     "completes every leave within 3 s without a timeout (SEED=%i)",
     (seed) => {
       for (const names of [

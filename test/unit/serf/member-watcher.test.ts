@@ -6,6 +6,7 @@ import {
   type NodeOptions,
   SerfCluster,
 } from "../../support/cluster/serf-cluster.js";
+import { sampleSeeds } from "../../support/seeds.js";
 
 const names = ["lb", "web1", "web2", "web3", "web4"];
 
@@ -177,10 +178,13 @@ describe("connections to ring neighbours", () => {
     return { cluster, isFailedWithin, victim };
   }
 
-  test.for([1, 2, 3])("reports a killed process to all members within 800 ms (SEED=%i)", (seed) => {
-    expect(killOne(seed).isFailedWithin(800)).toBe(true);
-    expect(killOne(seed, { neighbourConnections: false }).isFailedWithin(800)).toBe(false);
-  });
+  test.for(sampleSeeds([1, 2, 3]))(
+    "reports a killed process to all members within 800 ms (SEED=%i)",
+    (seed) => {
+      expect(killOne(seed).isFailedWithin(800)).toBe(true);
+      expect(killOne(seed, { neighbourConnections: false }).isFailedWithin(800)).toBe(false);
+    },
+  );
 
   test.for([50, 300, 450, 495])(
     "does not report a failure if the process restarts after %i ms, even without a seed",

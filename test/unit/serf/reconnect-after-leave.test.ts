@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { hours, minutes, seconds } from "../../../src/base/units.js";
 import { emptySnapshot, SerfCluster } from "../../support/cluster/serf-cluster.js";
-import { seeds } from "../../support/seeds.js";
+import { sampleSize, seeds } from "../../support/seeds.js";
 
 function leaveAndExit(cluster, node, kind) {
   node.serf.leave(cluster.now, () => {}, kind);
@@ -25,7 +25,7 @@ function isFound(cluster, within = minutes(3), name = "db") {
   return restarted.view.lb === "alive";
 }
 
-describe.for(seeds(8))("SEED=%i", (seed) => {
+describe.for(seeds(sampleSize(8)))("SEED=%i", (seed) => {
   test("a member without a way back counts as left, and is found soon after a quick restart", () => {
     const { cluster, lb } = leave(seed, "restart", { reconnectInterval: hours(1) });
     expect(lb.view.db).toBe("left");

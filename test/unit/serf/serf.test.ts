@@ -7,6 +7,7 @@ import { timingProfiles } from "../../../src/swim/config.js";
 import { encodeSerfMessage } from "../../../src/wire/serf-codec.js";
 import { type ClusterNode, SerfCluster } from "../../support/cluster/serf-cluster.js";
 import { SerfHarness } from "../../support/cluster/serf-harness.js";
+import { sampleSeeds, sampleSize } from "../../support/seeds.js";
 
 const text = (value: string): Uint8Array => Uint8Array.from(Buffer.from(value));
 
@@ -287,7 +288,7 @@ describe("rejoining", () => {
     "marks a member as alive everywhere when it rejoins $gap s after a leave or crash",
     ({ gap }) => {
       for (const leaves of [true, false]) {
-        for (let seed = 1; seed <= 3; seed += 1) {
+        for (let seed = 1; seed <= sampleSize(3); seed += 1) {
           const cluster = new SerfCluster({ seed });
           const nodes = cluster.addJoined(["a", "b", "c", "d", "e", "f", "g", "h"]);
           const [first, , departed] = nodes as [ClusterNode, ClusterNode, ClusterNode];
@@ -446,7 +447,7 @@ describe("user events in a cluster", () => {
   const userEventNames = ({ events }: ClusterNode): string[] =>
     events.filter((event): event is UserEvent => event.kind === "user").map(({ name }) => name);
 
-  test.for([1, 2, 3, 4, 5])(
+  test.for(sampleSeeds([1, 2, 3, 4, 5]))(
     "delivers each event exactly once to every member under packet loss (SEED=%i)",
     (seed) => {
       const cluster = new SerfCluster({ seed, loss: 0.2 });

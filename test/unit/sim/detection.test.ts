@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { type DetectionOptions, measureDetection } from "../../../bench/detection/scenario.js";
 import { seconds } from "../../../src/base/units.js";
-import { seeds } from "../../support/seeds.js";
+import { sampleSize, seeds } from "../../support/seeds.js";
 
 type Case = Omit<DetectionOptions, "seed" | "members" | "extensions">;
 
@@ -16,7 +16,7 @@ test.for([
   { members: 12, count: 3, limit: 1_400 },
 ])("reports $count of $members members killed at once within $limit ms", (row) => {
   const { count, limit, members } = row;
-  for (const seed of seeds(2)) {
+  for (const seed of seeds(sampleSize(2))) {
     for (const inContainer of [true, false]) {
       const scenario = { kind: "kill", count, inContainer } as const;
       const options = { ...cluster, duration: seconds(5), members, scenario, seed };
@@ -48,7 +48,7 @@ const benignCases: readonly (Case & { readonly label: string })[] = [
 ];
 
 test.for(benignCases)("reports no false failure when $label", ({ label, ...testCase }) => {
-  for (const seed of seeds(2)) {
+  for (const seed of seeds(sampleSize(2))) {
     const { falsePositives, staleFailures } = measureDetection({
       ...cluster,
       ...testCase,

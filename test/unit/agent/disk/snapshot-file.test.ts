@@ -18,6 +18,7 @@ import {
 import { peerAddress } from "../../../support/cluster/serf-harness.js";
 import { RecordedMeter } from "../../../support/metrics/recorded-meter.js";
 import { RecordedLog } from "../../../support/recorded-log.js";
+import { sampleSize } from "../../../support/seeds.js";
 import { MemoryDisk } from "../../../support/system/memory-disk.js";
 import { tempDir } from "../../../support/temp-dir.js";
 
@@ -487,7 +488,7 @@ const forAllCrashes = (check: (scenario: Scenario) => Promise<void>): Promise<vo
         await check(scenario).finally(() => scenario.snapshot.disk.resume());
       },
     ),
-    { numRuns: 200 },
+    { numRuns: sampleSize(200) },
   );
 
 test("loses at most the last 500 ms of records, whenever the process crashes", async () => {
@@ -524,7 +525,7 @@ test("never leaves a partial line on a full disk and writes everything once spac
         await scenario.check(disk.afterRestart(true), scenario.states.length - 1);
       },
     ),
-    { numRuns: 150 },
+    { numRuns: sampleSize(150) },
   );
 });
 

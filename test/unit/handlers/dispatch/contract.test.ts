@@ -17,12 +17,13 @@ import {
 } from "../../../support/handlers/contract/proxy-checks.js";
 import { serfSetups, wholeListSetups } from "../../../support/handlers/contract/setups.js";
 import { World } from "../../../support/handlers/contract/world.js";
+import { sampleSize } from "../../../support/seeds.js";
 
 /* Plays generated histories, and checks what the scripts get and what they leave in the proxy. */
 
 /** Each test has its own default, because the histories with large pools cost more. */
 function getHistoryCount(defaultCount: number): number {
-  return Number(process.env.HISTORIES ?? defaultCount);
+  return Number(process.env.HISTORIES ?? sampleSize(defaultCount));
 }
 
 const editingScript = {

@@ -5,6 +5,7 @@ import { createTestSerfContext, runTimers } from "../../../support/cluster/serf-
 import { userEvent } from "../../../support/handlers/handler-events.js";
 import { VirtualHub } from "../../../support/handlers/virtual-hub.js";
 import { createMember } from "../../../support/members.js";
+import { sampleSize } from "../../../support/seeds.js";
 
 /* Checks the rules under "Delivery" in docs/reference/handlers.md, from the coalescer to the scripts. */
 
@@ -134,6 +135,7 @@ const actions = fc.oneof(
 );
 
 test("slow and failing scripts end up with the right members, addresses and user events despite reloads", async () => {
+  const numRuns = sampleSize(1_000);
   let merged = 0;
   const property = fc.asyncProperty(
     fc.array(actions, { maxLength: 80, size: "max" }),
@@ -147,6 +149,6 @@ test("slow and failing scripts end up with the right members, addresses and user
       merged += world.site.hub.counters.merged;
     },
   );
-  await fc.assert(property, { numRuns: 1_000 });
-  expect(merged).toBeGreaterThan(1_000);
+  await fc.assert(property, { numRuns });
+  expect(merged).toBeGreaterThan(numRuns);
 });

@@ -6,6 +6,7 @@ import { timingProfiles } from "../../../../src/swim/config.js";
 import { SerfHarness } from "../../../support/cluster/serf-harness.js";
 import { serverListFilters } from "../../../support/handlers/model-script.js";
 import { SlowScript } from "../../../support/handlers/slow-script.js";
+import { sampleSize } from "../../../support/seeds.js";
 
 /** An action on a member, followed by a pause. */
 interface Step {
@@ -99,6 +100,7 @@ describe("member list built from handler events", () => {
     { how: "slow", maxDuration: 20_000, failurePercent: 0 },
     { how: "slow and occasionally failing", maxDuration: 5_000, failurePercent: 20 },
   ])("converges to the actual member list when the script is $how", async (pace) => {
+    const numRuns = sampleSize(200);
     let merged = 0;
     await fc.assert(
       fc.asyncProperty(steps, fc.nat(), async (sequence, seed) => {
@@ -132,8 +134,8 @@ describe("member list built from handler events", () => {
           });
         }
       }),
-      { numRuns: 200 },
+      { numRuns },
     );
-    if (pace.maxDuration > 1) expect(merged).toBeGreaterThan(100);
+    if (pace.maxDuration > 1) expect(merged).toBeGreaterThan(numRuns / 2);
   });
 });

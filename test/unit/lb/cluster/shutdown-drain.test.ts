@@ -2,6 +2,7 @@ import { describe, expect, test } from "vitest";
 import { waitForShutdownDrain } from "../../../../src/lb/cluster/shutdown-drain.js";
 import type { SimProcess } from "../../../../src/sim/engine/sim-process.js";
 import { DrainSimulation } from "../../../support/lb/drain-simulation.js";
+import { sampleSize } from "../../../support/seeds.js";
 
 const listSeeds = (count: number): number[] =>
   Array.from({ length: count }, (_, index) => index + 1);
@@ -49,7 +50,7 @@ describe("the route of each query", () => {
   );
 });
 
-describe.for(listSeeds(12))("12 of 24 members stop together (seed %i)", (seed) => {
+describe.for(listSeeds(sampleSize(12)))("12 of 24 members stop together (seed %i)", (seed) => {
   test("confirms all drains within 2 s, and no query reaches a bystander", async () => {
     const site = new DrainSimulation({ seed, size: 24 });
     const outcomes = await site.shutDown(site.servers.slice(0, 12));
@@ -66,7 +67,7 @@ describe.for(listSeeds(12))("12 of 24 members stop together (seed %i)", (seed) =
   });
 });
 
-describe.for(listSeeds(3))("a cluster of 20 (seed %i)", (seed) => {
+describe.for(listSeeds(sampleSize(3)))("a cluster of 20 (seed %i)", (seed) => {
   const endless = Number.POSITIVE_INFINITY;
 
   /** Restarts a balancer with the servers' current query time in its snapshot, as Serf records it. */

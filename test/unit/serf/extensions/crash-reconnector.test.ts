@@ -2,6 +2,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { hours } from "../../../../src/base/units.js";
 import { Swim } from "../../../../src/swim/swim.js";
 import { SerfCluster } from "../../../support/cluster/serf-cluster.js";
+import { sampleSize } from "../../../support/seeds.js";
 
 /** Starts a cluster without the regular reconnect, and kills `n0`, which runs on host 1. */
 function killFirst(size: number, seed = 1) {
@@ -26,7 +27,7 @@ test.for([
 ])(
   "a cluster of $size finds a seedless member that was down for $downtime ms within $within ms",
   ({ size, downtime, within }) => {
-    for (let seed = 1; seed <= 3; seed += 1) {
+    for (let seed = 1; seed <= sampleSize(3); seed += 1) {
       const { cluster, observer } = killFirst(size, seed);
       cluster.run(downtime);
       expect(observer.view.n0).toBe("failed");

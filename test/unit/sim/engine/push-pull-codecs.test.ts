@@ -13,6 +13,7 @@ import { emptyBytes } from "../../../../src/wire/bytes.js";
 import type { SerfPushPull } from "../../../../src/wire/serf-messages.js";
 import { StreamReader } from "../../../../src/wire/stream.js";
 import { address } from "../../../support/cluster/swim-host.js";
+import { sampleSeeds } from "../../../support/seeds.js";
 import { generatePlan } from "../../../support/trial/plan.js";
 import { Trace } from "../../../support/trial/trace.js";
 import { runTrial } from "../../../support/trial/trial.js";
@@ -21,7 +22,7 @@ afterEach(() => {
   vi.restoreAllMocks();
 });
 
-test.for([1, 2, 3])(
+test.for(sampleSeeds([1, 2, 3]))(
   "the fault simulation with seed %i uses the production tables and push/pull codecs",
   (seed) => {
     const seal = vi.spyOn(defaultPushPullCodec, "seal");

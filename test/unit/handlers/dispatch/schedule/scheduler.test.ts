@@ -8,6 +8,7 @@ import {
 } from "../../../../support/handlers/handler-events.js";
 import { createManualHub, VirtualHub } from "../../../../support/handlers/virtual-hub.js";
 import { createMember } from "../../../../support/members.js";
+import { sampleSize } from "../../../../support/seeds.js";
 
 /* The order, the waits and their limits are checked in ../contract.test.ts. */
 
@@ -114,7 +115,7 @@ test("never deadlocks, so fast scripts finish all events without any timeout", a
     const waiting = site.hub.scripts().filter((it) => site.hub.getQueueStatus(it).waiting > 0);
     expect(waiting).toEqual([]);
   });
-  await fc.assert(property, { numRuns: 500 });
+  await fc.assert(property, { numRuns: sampleSize(500) });
 });
 
 describe("a join without a pool", () => {

@@ -24,6 +24,7 @@ import { HaproxyModel } from "../../../../../support/lb/haproxy-model.js";
 import { createMemoryStore, sampleDesiredState } from "../../../../../support/lb/samples.js";
 import { parseDesiredServer } from "../../../../../support/members.js";
 import { RecordedLog } from "../../../../../support/recorded-log.js";
+import { sampleSize } from "../../../../../support/seeds.js";
 import { tempDir } from "../../../../../support/temp-dir.js";
 
 /** Parses a live server such as `s01 10.0.0.1 ready 3 1` (name, IP, state, in use, idle). */
@@ -496,7 +497,7 @@ test("converges under random changes without causing an outage or changing the a
       expect(balancer.model.violations).toEqual([]);
       expect(balancer.gaps).toEqual([]);
     }),
-    { numRuns: 300 },
+    { numRuns: sampleSize(300) },
   );
 });
 
@@ -508,7 +509,7 @@ test("converges in an exclusive pool without ever having two ready servers", () 
       expect(balancer.model.violations).toEqual([]);
       expect(balancer.gaps).toEqual([]);
     }),
-    { numRuns: 200 },
+    { numRuns: sampleSize(200) },
   );
 });
 
@@ -524,7 +525,7 @@ test("converges in dynamic mode without reloading and never deletes a server tha
         balancer.lines.map(({ name }) => name).sort(),
       );
     }),
-    { numRuns: 300 },
+    { numRuns: sampleSize(300) },
   );
 });
 
