@@ -16,6 +16,11 @@ fi
 shipped_node=$(sed -n 's/^FROM node:\([0-9]*\)-.*/\1/p' docker/Dockerfile)
 node_prefix=/opt/gossipd-node-$shipped_node
 
+# The long tests in these directories simulate whole clusters. They are the `simulation` stage of
+# .ci/full, and the gate leaves them out.
+# shellcheck disable=SC2034 # used by .ci/run and .ci/full
+simulation_dirs=(test/unit/{sim,serf,lb/cluster}/)
+
 reports=$(mktemp -d)
 stage_results=()
 failed_stages=0
