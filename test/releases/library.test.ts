@@ -1,14 +1,14 @@
 import { spawnSync } from "node:child_process";
-import { mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
 import { tempDir } from "../support/temp-dir.js";
+import { listReleases, releases } from "./recorded-releases.js";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
-const releases = join(root, "test/fixtures/releases");
 
-test.for(readdirSync(releases))(
+test.for(listReleases("types.tgz"))(
   "the library's types are backward compatible with release %s",
   (release) => {
     const directory = tempDir();

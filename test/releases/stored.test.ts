@@ -1,31 +1,17 @@
-import { cpSync, existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import type { ServerStatus } from "../../src/lb/report/status.js";
 import { agentTest } from "../support/agent/agent-fixture.js";
 import { runCli } from "../support/agent/agents.js";
 import { eventually } from "../support/harness/waiting.js";
 import { closedPort } from "../support/system/ports.js";
-
-/** One directory per version, containing the files that ./record captured from that release. */
-const releases = fileURLToPath(new URL("../fixtures/releases/", import.meta.url));
+import { listReleases, releases } from "./recorded-releases.js";
 
 /** The tests mostly wait for their agents. A pool takes 12 s to report a missed departure. */
 const test = agentTest.concurrent;
 
 /** Each poll starts the CLI, so frequent polls would take the CPU from the agents. */
 const polling = { interval: 250 };
-
-/**
- * Lists the releases that recorded `path`. Without `CI=true`, which the CI scripts set, only the
- * oldest and the newest are listed.
- */
-function listReleases(path: string): string[] {
-  const names = readdirSync(releases)
-    .filter((name) => existsSync(join(releases, name, path)))
-    .sort((a, b) => a.localeCompare(b, "en", { numeric: true }));
-  return process.env.CI === "true" ? names : [names[0], names.at(-1)];
-}
 
 /** Copies recorded files. The snapshot's port is replaced, or the agent would contact a developer's own. */
 function copyState(source: string, directory: string): void {
