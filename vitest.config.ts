@@ -8,10 +8,13 @@ const root = import.meta.dirname;
 /** The directories whose tests need nothing but Node.js. CONTRIBUTING.md describes the layout. */
 const nodeOnly = "test/{unit,process,tooling,releases}";
 
-/** Seeded simulations, fault sweeps and real timeouts, which take too much time for `npm test`. */
+/** Seeded simulations, fault sweeps, real timeouts and tests of many processes, which take too much time for `npm test`. */
 const longTests = [`${nodeOnly}/**/*.long.test.ts`];
 
-/** These tests mock modules that `src` imports, which only works when they import the sources. */
+/**
+ * These tests mock modules that `src` imports, which only works when they import the sources. Transforming
+ * those is slow, so they run with the long tests.
+ */
 const mockingTests = [`${nodeOnly}/**/*.mock.test.ts`];
 
 /** Coverage is collected from the sources, so a coverage run does not use the compiler's output. */
