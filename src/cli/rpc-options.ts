@@ -125,9 +125,9 @@ function explainConnectError(error: unknown, address: string, program: string): 
   const { code } = asOperatorErrorOrRethrow(error);
   if (code === "GOSSIPD_ERR_CONNECTION_REFUSED")
     return `No agent is listening on ${address}. Start one with "${program} agent", or specify its address with -rpc-addr HOST:PORT.`;
-  if (!(error instanceof HandshakeError)) return undefined;
-  const alternative = code === "GOSSIPD_ERR_TIMEOUT" ? ", or the agent may be stalled" : "";
-  return `${address} may not be the agent's RPC port${alternative}. Use -rpc-addr with the agent's RPC address (default ${defaultAddress}), not its gossip, HTTP or DNS address.`;
+  // A timeout more likely means that the agent is stalled.
+  if (!(error instanceof HandshakeError) || code === "GOSSIPD_ERR_TIMEOUT") return undefined;
+  return `${address} may not be the agent's RPC port. Use -rpc-addr with the agent's RPC address (default ${defaultAddress}), not its gossip or HTTP address.`;
 }
 
 /** Connects to an agent, and retries a refused connection for `timeout`. */

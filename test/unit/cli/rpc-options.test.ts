@@ -34,9 +34,9 @@ test.for([
   });
 });
 
-test("also mentions a stalled agent if the handshake times out", async () => {
-  const { stderr } = await runCliCommand(await startServer(() => {}), "health", "-timeout=300ms");
-  expect(stderr).toContain(`${hint}, or the agent may be stalled.`);
+test("does not blame the port if the handshake times out", async () => {
+  const result = await runCliCommand(await startServer(() => {}), "health", "-timeout=300ms");
+  expect(result).toMatchObject({ code: 1, stderr: "" });
 });
 
 test.for(["", "Unsupported IPC version"])(
