@@ -237,6 +237,7 @@ test.for([
     await start([`-join=${lb.ip}`, "-tag=role=web"], { name: "web1" });
     expect((await run(lb, "wait", "-name=web1", "-serving")).code).toBe(0);
     const pause = await run(lb, "lb", "pause");
+    expect(pause.code, pause.stdout).toBe(0);
     expect((await run(lb, "drain", "-timeout=2s", "web1")).stdout).toContain(
       "the balancer is paused",
     );
