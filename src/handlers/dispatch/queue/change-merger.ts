@@ -188,6 +188,11 @@ export class ChangeMerger {
     );
     for (const join of joins) join.absorbUpdate(change.member);
 
+    // A removed handler gets no newer update, but a repeat after its last run would restore old tags.
+    for (const older of this.#queue.listForMember(change.key)) {
+      if (older.type === "update" && older.handler.isRemoved) older.markSuperseded();
+    }
+
     for (const handler of takers) {
       const updates = this.#queue.listForMember(change.key).filter(({ type }) => type === "update");
       const hasWaitingJoin = joins.some(
@@ -216,9 +221,14 @@ export class ChangeMerger {
     return this.#queue.listForMember(key).filter(({ handler }) => handler.group === group);
   }
 
-  /** A follower may have left the queue, but a join must still prevent its repeat. */
+  /**
+   * A follower may have left the queue, but a join must still prevent its repeat. The last run of a
+   * removed handler counts for every group, because its own group may get no further joins.
+   */
   #indexDeparturesAndFollowers(group: string): ConflictFinder {
-    const pending = this.#queue.listForGroup(group);
+    const pending = this.#queue
+      .list()
+      .filter(({ handler }) => handler.group === group || handler.isRemoved);
     return indexDepartures([...pending, ...pending.flatMap(({ followers }) => followers)]);
   }
 

@@ -147,3 +147,33 @@ test("a departure is not repeated in place of a join whose server has left too",
   await site.deliver([poolServer("b")]);
   expect(await site.deliver([], 60_000)).toEqual(["reload member-leave b"]);
 });
+
+describe.for([
+  { reload: "removes", handlers: ["keep"] },
+  { reload: "edits", handlers: ["edited", "keep"] },
+])("if a reload $reload a slow handler that was overtaken", ({ handlers }) => {
+  /** Returns the runs of `keep` after the reload. */
+  async function reloadBetween(first, ...later) {
+    const site = createWithSlowHandler("slow", "keep");
+    await site.send(first);
+    expect(await site.advance(12_000)).toEqual([`keep ${first.kind} x1`]);
+    site.setHandlers(handlers);
+    const runs = [...(await site.send(...later)), ...(await site.advance(60_000))];
+    return runs.filter((run) => run.startsWith("keep"));
+  }
+
+  test.for(["leave", "update"])("the %s is still repeated after its run", async (kind) => {
+    expect(await reloadBetween(change(kind, "x1"))).toEqual([`keep member-${kind} x1`]);
+  });
+
+  test.for([
+    { first: "leave", kind: "join", name: "x1" },
+    { first: "leave", kind: "join", name: "x2" },
+    { first: "update", kind: "leave", name: "x1" },
+    { first: "update", kind: "update", name: "x1" },
+  ])("the $first is not repeated after the $kind of $name", async ({ first, kind, name }) => {
+    const runs = await reloadBetween(change(first, "x1"), change(kind, name));
+    // The newer change can overtake the edited handler too, and is then repeated itself.
+    expect([...new Set(runs)]).toEqual([`keep member-${kind} ${name}`]);
+  });
+});
