@@ -111,11 +111,9 @@ export class Backlog {
       // `dropCancelledRetries` drops a failed delivery, with a warning of its own.
       if (state === "failed") continue;
       // The later handlers, or the operator, are still waiting for the end of this run.
-      if (state === "running" && (successor !== undefined || type === "rerun")) continue;
-      // A newer change can cancel the repeats after this run only if it finds the run in the queue.
-      if (state === "running" && isChange(delivery) && delivery.followers.length > 0) continue;
-
-      this.remove(delivery);
+      const isAwaited = state === "running" && (successor !== undefined || type === "rerun");
+      if (!isAwaited) this.remove(delivery);
+      if (state === "running" && isChange(delivery)) this.changes.addLastRun(delivery);
       if (state === "queued") waiting += 1;
     }
     this.changes.regroup();

@@ -189,8 +189,8 @@ export class ChangeMerger {
     for (const join of joins) join.absorbUpdate(change.member);
 
     // A removed handler gets no newer update, but a repeat after its last run would restore old tags.
-    for (const older of this.#queue.listForMember(change.key)) {
-      if (older.type === "update" && older.handler.isRemoved) older.markSuperseded();
+    for (const older of this.#queue.listLastRuns()) {
+      if (older.type === "update" && older.key === change.key) older.markSuperseded();
     }
 
     for (const handler of takers) {
@@ -226,9 +226,7 @@ export class ChangeMerger {
    * removed handler counts for every group, because its own group may get no further joins.
    */
   #indexDeparturesAndFollowers(group: string): ConflictFinder {
-    const pending = this.#queue
-      .list()
-      .filter(({ handler }) => handler.group === group || handler.isRemoved);
+    const pending = [...this.#queue.listForGroup(group), ...this.#queue.listLastRuns()];
     return indexDepartures([...pending, ...pending.flatMap(({ followers }) => followers)]);
   }
 

@@ -11,6 +11,7 @@ export class ChangeQueue {
   readonly #departures = new Set<ChangeDelivery>();
   readonly #byGroup = new Map<string, Set<ChangeDelivery>>();
   readonly #byKey = new Map<string, readonly ChangeDelivery[]>();
+  readonly #lastRuns = new Set<ChangeDelivery>();
   /** How many runs each of a pool's groups has started. */
   readonly #rounds = new Map<string, number>();
 
@@ -35,6 +36,19 @@ export class ChangeQueue {
     return [...this.#departures];
   }
 
+  /**
+   * Lists the running deliveries of removed handlers. They may have left the other lists, so that
+   * nothing waits for them, but a newer change must still cancel the repeats of their followers.
+   */
+  listLastRuns(): readonly ChangeDelivery[] {
+    return [...this.#lastRuns];
+  }
+
+  /** The delivery is listed until it is removed at the end of its run. */
+  addLastRun(delivery: ChangeDelivery): void {
+    this.#lastRuns.add(delivery);
+  }
+
   /** Queues a change for one handler, without merging it. */
   insert(
     handler: Handler,
@@ -54,6 +68,7 @@ export class ChangeQueue {
   remove(delivery: ChangeDelivery): void {
     this.#all.delete(delivery);
     this.#departures.delete(delivery);
+    this.#lastRuns.delete(delivery);
     this.#byGroup.get(delivery.handler.group)?.delete(delivery);
     const rest = this.listForMember(delivery.key).filter((other) => other !== delivery);
     if (rest.length > 0) this.#byKey.set(delivery.key, rest);

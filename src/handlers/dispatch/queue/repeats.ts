@@ -42,8 +42,8 @@ export function followInPlaceOfJoin(
 
 /** Called when a group gets a member's departure, after which an update would restore the member. */
 export function cancelUpdateRepeats(queue: ChangeQueue, group: string, key: string): void {
-  for (const delivery of queue.listForMember(key)) {
-    if (delivery.type === "update") delivery.dropFollowers(group);
+  for (const delivery of [...queue.listForMember(key), ...queue.listLastRuns()]) {
+    if (delivery.type === "update" && delivery.key === key) delivery.dropFollowers(group);
   }
 }
 

@@ -177,3 +177,27 @@ describe.for([
     expect([...new Set(runs)]).toEqual([`keep member-${kind} ${name}`]);
   });
 });
+
+describe("the last run of a removed handler that was overtaken", () => {
+  test("does not delay a join for the remaining handlers", async () => {
+    const site = createWithSlowHandler("slow", "first", "second");
+    await site.send(change("leave", "x"));
+    await site.advance(3_000);
+    site.setHandlers(["first", "second"]);
+    expect(await site.send(change("join", "x"))).toEqual([
+      "first member-join x",
+      "second member-join x",
+    ]);
+  });
+
+  test("does not keep a pool's departure pending", async () => {
+    const [a, b] = [poolServer("a"), poolServer("b")];
+    const site = await createPool(["slow", "keep"], [a, b]);
+    site.script = (_line, script) => ({ takes: script === "slow" ? 20_000 : 0 });
+    expect(await site.deliver([b], 5_000)).toContain("keep member-leave a");
+    expect(site.pool.readProgress().isApplied).toBe(false);
+    site.setHandlers(["keep"]);
+    await site.advance(1_000);
+    expect(site.pool.readProgress().isApplied).toBe(true);
+  });
+});
