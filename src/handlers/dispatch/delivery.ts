@@ -322,7 +322,7 @@ export class ChangeDelivery extends BaseDelivery {
     this.#followers = this.#followers.filter(({ handler }) => handler.group !== group);
   }
 
-  /** Gives a join the member's newest tags. */
+  /** Gives a join, or the repeats after an update, the member's newest tags. */
   absorbUpdate(member: Member): void {
     this.#change = { ...this.#change, member };
   }

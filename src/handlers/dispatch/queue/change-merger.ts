@@ -188,9 +188,9 @@ export class ChangeMerger {
     );
     for (const join of joins) join.absorbUpdate(change.member);
 
-    // A removed handler gets no newer update, but a repeat after its last run would restore old tags.
+    // A removed handler gets no newer update. Its last run still needs the repeats, with the new tags.
     for (const older of this.#queue.listLastRuns()) {
-      if (older.type === "update" && older.key === change.key) older.markSuperseded();
+      if (older.type === "update" && older.key === change.key) older.absorbUpdate(change.member);
     }
 
     for (const handler of takers) {

@@ -170,11 +170,29 @@ describe.for([
     { first: "leave", kind: "join", name: "x1" },
     { first: "leave", kind: "join", name: "x2" },
     { first: "update", kind: "leave", name: "x1" },
-    { first: "update", kind: "update", name: "x1" },
   ])("the $first is not repeated after the $kind of $name", async ({ first, kind, name }) => {
     const runs = await reloadBetween(change(first, "x1"), change(kind, name));
     // The newer change can overtake the edited handler too, and is then repeated itself.
     expect([...new Set(runs)]).toEqual([`keep member-${kind} ${name}`]);
+  });
+
+  test("an update is repeated with the newest tags", async () => {
+    const update = (version) =>
+      memberEvent("member-update", createMember("x", { tags: { version } }));
+    const site = new VirtualHub(["slow", "keep"]);
+    const versions = [];
+    site.script = (_line, script, { members }) => {
+      if (script === "keep") versions.push(members[0].tags.get("version"));
+      return { takes: script === "slow" ? 40_000 : 0 };
+    };
+    await site.send(update("1"));
+    await site.advance(12_000);
+    site.setHandlers(handlers);
+    await site.send(update("2"));
+    await site.advance(20_000);
+    expect(versions.splice(0)).toEqual(["1", "2"]);
+    await site.advance(60_000);
+    expect([...new Set(versions)]).toEqual(["2"]);
   });
 });
 
