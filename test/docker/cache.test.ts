@@ -126,7 +126,7 @@ test("doctor on the balancer host reports each node's problem and a suggested fi
   }
   expect(report).toContain("HAProxy returns 503");
   // The balancer has verdicts only once its warm-up has ended.
-  expect(report).toMatch(/no member is (serving: cache1 is pending|ready: cache1 \(starting\))/);
+  expect(report).toMatch(/no member is (serving: cache1 is pending|ready: cache1 \(unready\))/);
   recordResult({
     stack: "cache",
     scenario: "All four nodes misconfigured",
