@@ -9,6 +9,7 @@ import { createRpcApi } from "./api/rpc-api.js";
 import type { AgentComponent } from "./component.js";
 import { createAgentComponents } from "./component-list.js";
 import { DrainCoordinator } from "./components/drain.js";
+import { logStopReport } from "./components/stop-report.js";
 import type { AgentContext, AgentEmbeddingOptions, AgentResources } from "./context.js";
 import { createAgentContext } from "./create-context.js";
 import { recoverSnapshot } from "./disk/snapshot-recovery.js";
@@ -45,6 +46,8 @@ export class Agent {
   #leaveKind: LeaveKind | undefined;
   #abortLeave: () => void = () => {};
   #isStopping = false;
+  /** Whether the end of the application has been logged, as its own exit or as a stop. */
+  #isAppEndLogged = false;
   #stopped: Promise<void> | undefined;
 
   /**
@@ -153,6 +156,7 @@ export class Agent {
     };
     const onExit = (): void => {
       if (!this.#isActive) return;
+      this.#isAppEndLogged = true;
       tags.markStopping();
       // Skip the drain, but wait for an in-flight join. A peer that learns of this member only
       // after its leave would mark it as failed.
@@ -211,7 +215,14 @@ export class Agent {
   async #drainAndStopApp(): Promise<void> {
     const startedAt = monotonicNow();
     await this.#drainOnce();
-    await this.context.app?.stop(monotonicNow() - startedAt);
+    await this.#stopApp(monotonicNow() - startedAt);
+  }
+
+  async #stopApp(drainTime: Millis | undefined): Promise<void> {
+    const stop = await this.context.app?.stop(drainTime);
+    if (stop === undefined || this.#isAppEndLogged) return;
+    this.#isAppEndLogged = true;
+    logStopReport(this.context.log, this.#drain.outcome, stop);
   }
 
   #notifyLeave(): void {
@@ -244,9 +255,9 @@ export class Agent {
   }
 
   async #shutdown(): Promise<void> {
-    const { app, driver, log, logs, serf } = this.context;
+    const { driver, log, logs, serf } = this.context;
     // After a graceful leave the application has already been stopped, so this call does nothing.
-    await app?.stop(undefined);
+    await this.#stopApp(undefined);
     log.info({}, "requesting serf shutdown");
     // Abort any leave that is in progress.
     this.#leaveBroadcast ??= Promise.resolve();

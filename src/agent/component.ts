@@ -2,6 +2,7 @@ import type { Degradation } from "../base/cluster/degraded.js";
 import type { StructuredLogger } from "../base/log.js";
 import type { Millis } from "../base/units.js";
 import type { ApplicationStatus } from "../observe/agent-setup.js";
+import type { ApplicationStop } from "../supervise/supervisor.js";
 
 /**
  * A part of the agent with lifecycle hooks. `start`, `listen` and `onMembersChanged` are called in
@@ -49,10 +50,11 @@ export interface SupervisedApp {
   /** Forwards a signal to the application. */
   signal(signal: NodeJS.Signals): void;
   /**
-   * Stops the application and resolves when it has exited. `elapsed` is the time since the member
-   * started draining, or undefined if it did not drain. Idempotent.
+   * Stops the application and resolves with how it ended, or with undefined if it was never started.
+   * `elapsed` is the time since the member started draining, or undefined if it did not drain.
+   * Idempotent.
    */
-  stop(elapsed: Millis | undefined): Promise<void>;
+  stop(elapsed: Millis | undefined): Promise<ApplicationStop | undefined>;
   /** Kills the application immediately. */
   kill(): void;
   /** Whether the application has been sent its stop signal and has not exited yet. */

@@ -1,4 +1,3 @@
-import { constants } from "node:os";
 import { setImmediate } from "node:timers/promises";
 import { createDeferred } from "../base/deferred.js";
 import {
@@ -15,6 +14,7 @@ import { waitForBackgroundWriters } from "../system/background-writer.js";
 import { readCgroupV1MemoryLimit } from "../system/cgroup-memory.js";
 import { wasDebuggerOpenedBySignal } from "../system/debug-signals.js";
 import { setExitHooks } from "../system/process-exit.js";
+import { toSignalStatus } from "../system/process-group.js";
 import { resumeReadingPipes, stopReadingPipes } from "../system/read-text.js";
 import { startDefaultThreadPool } from "../system/thread-pool.js";
 import { Agent } from "./agent.js";
@@ -123,7 +123,7 @@ class AgentRunner implements SignalTarget {
     this.#syslog?.close();
     // The status must not depend on whether the signal came just before or after the application.
     if (createApp !== undefined && this.app === undefined && this.signals.stoppedBy !== undefined)
-      return 128 + constants.signals[this.signals.stoppedBy];
+      return toSignalStatus(this.signals.stoppedBy);
     return getExitCode(outcome, agent?.isLeaving === true, this.app);
   }
 

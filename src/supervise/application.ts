@@ -12,6 +12,7 @@ import {
   ignoresSignal,
   signalGroup,
   signalProcess,
+  toSignalStatus,
 } from "../system/process-group.js";
 import {
   isStillRunning,
@@ -72,6 +73,7 @@ const entrypointHint = "; in a Dockerfile, CMD must start with the base image's 
 export class ApplicationProcess {
   readonly #started = createDeferred();
   readonly #orphaned = createDeferred();
+  readonly #bypassed = createDeferred();
   readonly #ended = createDeferred<ApplicationExit>();
   /** Resolves when the process is running. Stays pending if the spawn fails. */
   readonly started = this.#started.promise;
@@ -80,6 +82,11 @@ export class ApplicationProcess {
    * terminated.
    */
   readonly orphaned = this.#orphaned.promise;
+  /**
+   * Resolves if the stop signal, sent to the main process only, has killed a wrapper instead of
+   * reaching the server. See {@link isServerBypassed}.
+   */
+  readonly bypassed = this.#bypassed.promise;
   /** Resolves when the application and all processes in its group have exited. Never rejects. */
   readonly ended = this.#ended.promise;
   readonly #watchdog: Watchdog;
@@ -94,7 +101,8 @@ export class ApplicationProcess {
   #group: number | undefined;
   #isStopping = false;
   #hasMainExited = false;
-  #hasSignalledGroup = false;
+  /** The stop signal, if it was sent to the main process only. */
+  #mainOnlySignal: NodeJS.Signals | undefined;
   #killedAt = Number.POSITIVE_INFINITY;
 
   constructor(launch: ApplicationLaunchSpec, watchdog: Watchdog) {
@@ -142,8 +150,9 @@ export class ApplicationProcess {
       // their jobs.
       const effectiveSignal =
         this.#isForeground && ignoresSignal(group, signal) ? "SIGHUP" : signal;
-      this.#hasSignalledGroup = !this.#stopsMainOnly || this.#hasMainExited;
-      (this.#hasSignalledGroup ? signalGroup : signalProcess)(group, effectiveSignal);
+      const isMainOnly = this.#stopsMainOnly && !this.#hasMainExited;
+      if (isMainOnly) this.#mainOnlySignal = effectiveSignal;
+      (isMainOnly ? signalProcess : signalGroup)(group, effectiveSignal);
       // A stopped process does not handle the signal until it is continued.
       signalGroup(group, "SIGCONT");
       this.#killTimer = setTimeout(() => this.kill(), Math.min(grace, maxTimerDelay));
@@ -234,9 +243,8 @@ export class ApplicationProcess {
     this.#hasMainExited = true;
     if (this.#isGroupAlive()) {
       this.#orphaned.resolve();
-      if (this.#isStopping && !this.#hasSignalledGroup) {
-        this.#withGroup((group) => signalGroup(group, "SIGTERM"));
-      }
+      if (this.#mainOnlySignal !== undefined)
+        void this.#terminateRemainder(exit, this.#mainOnlySignal);
       this.stop("SIGTERM", orphanGrace);
     }
     const poll = (): void => {
@@ -249,6 +257,25 @@ export class ApplicationProcess {
     poll();
   }
 
+  /** Sends SIGTERM to the processes that have not been signalled, once the main process has exited. */
+  async #terminateRemainder(exit: ApplicationExit, stopSignal: NodeJS.Signals): Promise<void> {
+    if (this.#wasKilledBy(exit, stopSignal)) {
+      // The processes are listed first, because workers without a handler die with the signal.
+      const remaining = (await listProcesses()).filter(({ pgid }) => pgid === this.#group);
+      if (isServerBypassed(stopSignal, remaining)) this.#bypassed.resolve();
+    }
+    if (this.#group !== undefined) signalGroup(this.#group, "SIGTERM");
+  }
+
+  /**
+   * A status of 128 + N counts only from the terminal's wrapper shell. Programs such as Java also
+   * exit with it after they have handled the signal.
+   */
+  #wasKilledBy(exit: ApplicationExit, signal: NodeJS.Signals): boolean {
+    if (exit.kind === "signalled") return exit.signal === signal;
+    return this.#isForeground && exit.status === toSignalStatus(signal);
+  }
+
   #isGroupAlive(): boolean {
     return this.#group !== undefined && signalGroup(this.#group, 0);
   }
@@ -259,6 +286,17 @@ export class ApplicationProcess {
     this.#watchdog.watch(undefined);
     this.#ended.resolve(exit);
   }
+}
+
+/**
+ * Whether SIGTERM for the `remaining` processes is worse than the stop that the killed main process
+ * did not forward. A server then gets the wrong signal, or its workers are signalled behind its back.
+ * Processes without a parent among them get only the signal that they expect.
+ */
+function isServerBypassed(stopSignal: NodeJS.Signals, remaining: readonly ProcessEntry[]): boolean {
+  if (stopSignal !== "SIGTERM") return remaining.length > 0;
+  const pids = new Set(remaining.map(({ pid }) => pid));
+  return remaining.some(({ ppid }) => pids.has(ppid));
 }
 
 /**

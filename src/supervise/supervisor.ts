@@ -1,6 +1,6 @@
-import { constants as system } from "node:os";
 import type { StructuredLogger } from "../base/log.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
+import { toSignalStatus } from "../system/process-group.js";
 import type { ApplicationExit, SupervisedApplication } from "./application.js";
 import { formatExitStatus } from "./application-exit.js";
 import { findCheckRemedy } from "./check-remedy.js";
@@ -33,6 +33,27 @@ export interface SupervisorConfig extends ReadinessConfig {
   readonly hasChecks: boolean;
 }
 
+/**
+ * What became of the application in a stop.
+ *
+ * - `exited`: it exited after the stop signal.
+ * - `killed`: it was still running at the stop timeout.
+ * - `bypassed`: the stop signal killed a wrapper, so the server did not stop its own workers.
+ * - `aborted`: it was killed before the stop timeout, for example on a second signal.
+ * - `not-running`: it had exited before the stop signal was due.
+ */
+type StopOutcome = "exited" | "killed" | "bypassed" | "aborted" | "not-running";
+
+export interface ApplicationStop {
+  readonly outcome: StopOutcome;
+  /** The exit status, as a shell would report it. */
+  readonly status: number;
+  /** Whether the status is 0, or that of an application without a handler for the stop signal. */
+  readonly hasExpectedStatus: boolean;
+  /** The exit status in words. */
+  readonly reason: string;
+}
+
 /** The state reported for an application whose supervisor has not started yet. */
 export const initialSupervisorState: Supervisor["state"] = {
   phase: "waiting",
@@ -50,6 +71,12 @@ export const initialSupervisorState: Supervisor["state"] = {
  */
 const minReadyUptime: Millis = seconds(1);
 
+const stopTimeoutRemedy =
+  "for a slow shutdown, raise -stop-timeout and the container's grace period; if the application did not start to shut down, check that it handles the -stop-signal";
+
+const bypassRemedy =
+  'start the server directly instead of through npm or a shell, or end the wrapper script with "exec COMMAND"';
+
 /**
  * Starts the application, restarts it according to the restart policy, and tracks its readiness.
  */
@@ -66,7 +93,10 @@ export class Supervisor {
   /** The latest check failure. It is kept so that the same failure is logged only once. */
   #lastFailure: CheckFailure;
   #startCount = 0;
-  #isStopping = false;
+  /** Whether the main process has exited while its workers are still being terminated. */
+  #isOrphaned = false;
+  /** Set when the stop starts. The first problem that occurs decides the outcome. */
+  #stop: { readonly signal: NodeJS.Signals; outcome: StopOutcome } | undefined;
   #lastExit: ApplicationExit | undefined;
   #exitedAt: Instant = 0;
   /** Time of the next restart. Only set during backoff. */
@@ -87,6 +117,18 @@ export class Supervisor {
   /** Whether the application has been told to stop and has not exited yet. */
   get isAwaitingExit(): boolean {
     return this.#isStopping && this.#status === undefined;
+  }
+
+  /** How the stop went. Undefined until it has finished, and if the application never ran. */
+  get stopResult(): ApplicationStop | undefined {
+    const [stop, exit, status] = [this.#stop, this.#lastExit, this.#status];
+    if (stop === undefined || exit === undefined || status === undefined) return undefined;
+    const hasExpectedStatus = status === 0 || status === toSignalStatus(stop.signal);
+    return { outcome: stop.outcome, status, hasExpectedStatus, reason: formatExit(exit) };
+  }
+
+  get #isStopping(): boolean {
+    return this.#stop !== undefined;
   }
 
   /** The application's current state. See `ApplicationStatus` for the meaning of the fields. */
@@ -116,9 +158,11 @@ export class Supervisor {
     const application = this.#host.start();
     this.#startCount += 1;
     this.#application = application;
+    this.#isOrphaned = false;
     this.#startedAt = this.#host.now();
     void application.started.then(() => this.#onStarted(application));
     void application.orphaned.then(() => this.#onOrphaned(application));
+    void application.bypassed.then(() => this.#onBypassed());
     void application.ended.then((exit) => this.#onExited(exit));
   }
 
@@ -133,24 +177,44 @@ export class Supervisor {
    */
   stop(signal: NodeJS.Signals, grace: Millis): void {
     if (this.#isStopping) return;
-    this.#isStopping = true;
+    const isRunning = this.#application !== undefined && !this.#isOrphaned;
+    this.#stop = { signal, outcome: isRunning ? "exited" : "not-running" };
     this.#nextStart = undefined;
     this.#cancelTimer();
     if (this.#application === undefined) {
       this.#finish();
       return;
     }
-    const { after, log } = this.#host;
-    const message = "application did not stop within -stop-timeout; sending SIGKILL";
-    if (grace > 0)
-      this.#cancelTimer = after(grace, () => log.warn({ timeoutMs: Math.round(grace) }, message));
+    if (grace > 0) this.#cancelTimer = this.#host.after(grace, () => this.#onStopTimeout(grace));
     this.#application.stop(signal, grace);
   }
 
   /** Like {@link stop}, but sends SIGKILL immediately. */
   kill(): void {
     this.stop("SIGKILL", 0);
-    this.#application?.kill();
+    if (this.#application === undefined) return;
+    this.#recordStopProblem("aborted");
+    this.#application.kill();
+  }
+
+  #onStopTimeout(timeout: Millis): void {
+    this.#recordStopProblem("killed");
+    this.#host.log.warn(
+      { timeoutMs: Math.round(timeout), remedy: stopTimeoutRemedy },
+      "application did not stop within -stop-timeout; sending SIGKILL",
+    );
+  }
+
+  #onBypassed(): void {
+    this.#recordStopProblem("bypassed");
+    this.#host.log.warn(
+      { remedy: bypassRemedy },
+      "stop signal killed the main process without reaching the server; sending SIGTERM to all remaining processes",
+    );
+  }
+
+  #recordStopProblem(outcome: StopOutcome): void {
+    if (this.#stop?.outcome === "exited") this.#stop.outcome = outcome;
   }
 
   #onStarted(application: SupervisedApplication): void {
@@ -205,6 +269,7 @@ export class Supervisor {
    */
   #onOrphaned(application: SupervisedApplication): void {
     if (this.#application !== application || this.#isStopping) return;
+    this.#isOrphaned = true;
     this.#cancelTimer();
     this.#host.log.warn({}, "application exited; terminating its remaining child processes");
     this.#setReadiness("unready");
@@ -222,7 +287,6 @@ export class Supervisor {
     // Clear the last check failure, because it concerned the process that has just exited.
     this.#lastFailure = undefined;
     if (this.#isStopping) {
-      log.info({ reason: exitReason }, "application stopped");
       this.#finish();
       return;
     }
@@ -266,7 +330,7 @@ function describeFailure(failure: CheckFailure): { reason: string | undefined; r
  * killed by a signal.
  */
 function toShellStatus(exit: ApplicationExit): number {
-  return exit.kind === "signalled" ? 128 + system.signals[exit.signal] : exit.status;
+  return exit.kind === "signalled" ? toSignalStatus(exit.signal) : exit.status;
 }
 
 function formatExit(exit: ApplicationExit): string {

@@ -23,6 +23,11 @@ export function signalProcess(pid: number, signal: NodeJS.Signals | 0): boolean 
   }
 }
 
+/** Returns the exit status that a shell reports for a process that `signal` has killed. */
+export function toSignalStatus(signal: NodeJS.Signals): number {
+  return 128 + constants.signals[signal];
+}
+
 /** Returns true if a process with this PID exists, even if it belongs to another user. */
 export function isPidRunning(pid: number): boolean {
   try {

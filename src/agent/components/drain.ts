@@ -21,6 +21,7 @@ import type { LocalTagStore } from "../member/local-tags.js";
 import { startQuery } from "../member/start-query.js";
 import { monotonicNow, type SerfDriver } from "../net/sockets/driver.js";
 import type { LbComponent } from "./lb-component.js";
+import { type DrainOutcome, judgeDrain } from "./stop-report.js";
 
 /**
  * How long to wait after `drain_timeout` for the balancers to confirm that they have closed the
@@ -56,12 +57,18 @@ export class DrainCoordinator {
    */
   readonly #acknowledgement = lazyImport(() => import("../../lb/cluster/shutdown-drain.js"));
   #cancelWait: () => void = () => {};
+  #outcome: DrainOutcome = "skipped";
 
   constructor(context: DrainCoordinatorDeps) {
     this.#context = context;
     // Avoid an unhandled rejection if the import fails. The error is logged when a drain needs the
     // module.
     this.#acknowledgement.catch(() => {});
+  }
+
+  /** How the drain has ended. One that is still in progress is unconfirmed. */
+  get outcome(): DrainOutcome {
+    return this.#outcome;
   }
 
   /** Resolves when all balancers have removed the member, or after `drain_timeout`. */
@@ -71,14 +78,18 @@ export class DrainCoordinator {
     // A member with a supervised application advertises `draining` even if there are no balancers.
     if (app !== undefined) this.#setDrainingTag();
     if (timeout <= 0) return;
+    this.#outcome = "unconfirmed";
+    let acks: readonly BalancerDrainAck[] | undefined = [];
     const balancers = this.#findBalancers().map(({ name }) => name);
     if (balancers.length > 0) {
       log.info({ balancers }, "waiting for load balancers to drain this member");
       this.#setDrainingTag();
-      await this.#drain(timeout);
+      acks = await this.#drain(timeout);
     }
-    for (const { name: member, status, tags } of serf.members()) {
-      if (status === "alive" || listBalancerNames(tags).length === 0) continue;
+    const absentBalancers = serf
+      .members()
+      .filter(({ status, tags }) => status !== "alive" && listBalancerNames(tags).length > 0);
+    for (const { name: member, status } of absentBalancers) {
       log.warn(
         { member, status },
         "load balancer cannot drain this member because its agent is not running",
@@ -87,6 +98,7 @@ export class DrainCoordinator {
         `the agent on ${member} is not running, so its proxy has not drained this member`,
       );
     }
+    if (acks !== undefined) this.#outcome = judgeDrain(acks, absentBalancers.length > 0);
   }
 
   /** Cancels the wait during shutdown. The promise returned by `start` then never resolves. */
@@ -94,17 +106,20 @@ export class DrainCoordinator {
     this.#cancelWait();
   }
 
-  async #drain(timeout: Millis): Promise<void> {
+  /** Returns the balancers' final responses, or undefined if the query could not be sent. */
+  async #drain(timeout: Millis): Promise<readonly BalancerDrainAck[] | undefined> {
     const startedAt = monotonicNow();
     try {
       const acks = await this.#waitForAcks(timeout);
       for (const ack of acks) this.#report(ack, Math.round(monotonicNow() - startedAt));
+      return acks;
     } catch (error) {
       // Continue the leave even if the query cannot be sent, for example because query_size_limit
       // is too small.
       const reason = asOperatorErrorOrRethrow(error).message;
       this.#context.log.warn({ reason }, "failed to send drain query to load balancers");
       this.warnings.push(`the drain was not confirmed: ${reason}`);
+      return undefined;
     }
   }
 

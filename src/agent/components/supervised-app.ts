@@ -104,11 +104,12 @@ export function createSupervisedApp(
     },
 
     async stop(elapsed) {
-      if (supervisor === undefined) return;
+      if (supervisor === undefined) return undefined;
       const delay = elapsed === undefined ? 0 : Math.max(0, settings.stopDelay - elapsed);
       if (delay > 0) await resolvesWithin(delay, exited.promise);
       supervisor.stop(stopSignal, computeShutdownGracePeriod(settings, (elapsed ?? 0) + delay));
       await exited.promise;
+      return supervisor.stopResult;
     },
   };
 }

@@ -58,8 +58,8 @@ Signals:
     1. The state tag changes to "draining".
     2. gossipd waits for the load balancers (-drain-timeout, -stop-delay).
     3. The application stops (-stop-signal, -stop-main-only, -stop-timeout).
-       With npm start, use -stop-main-only, or the server can get two signals.
-    4. The agent leaves the cluster.
+       Start a server directly, because npm start does not pass the signal on.
+    4. gossipd logs whether the stop was clean, and leaves the cluster.
   A second signal kills the application immediately. The agent also leaves if
   the application exits and is not restarted. Processes that it leaves behind
   are terminated, so an application that daemonizes or replaces its main process

@@ -15,15 +15,20 @@ class FakeApplication implements SupervisedApplication {
   readonly pid = 7;
   readonly started: Promise<void>;
   readonly orphaned: Promise<void>;
+  readonly bypassed: Promise<void>;
   readonly ended: Promise<ApplicationExit>;
   readonly received: string[] = [];
   exit: (exit: ApplicationExit) => void = () => {};
   orphanWorkers: () => void = () => {};
+  bypassServer: () => void = () => {};
 
   constructor(canStart: boolean) {
     this.started = canStart ? Promise.resolve() : new Promise(() => {});
     this.orphaned = new Promise((resolve) => {
       this.orphanWorkers = resolve;
+    });
+    this.bypassed = new Promise((resolve) => {
+      this.bypassServer = resolve;
     });
     this.ended = new Promise((resolve) => {
       this.exit = resolve;
@@ -315,6 +320,7 @@ test("names -stop-timeout when the application outlasts its grace period", async
   harness.supervisor.stop("SIGTERM", 2_000);
   await harness.advance(2_000);
   expect(harness.log.messagesAt("warn")).toEqual([expect.stringContaining("-stop-timeout")]);
+  expect(harness.log.lines.at(-1)?.fields.remedy).toContain("raise -stop-timeout");
 });
 
 test("reports the last exit status when stopped during backoff", async () => {
@@ -386,7 +392,56 @@ test("awaits the exit of a killed application and does not restart it", async ()
   await harness.exit({ kind: "signalled", signal: "SIGKILL" });
   expect(harness.supervisor.isAwaitingExit).toBe(false);
   expect(harness.events).toEqual(["0 ready", "0 over 137"]);
-  expect(harness.log.lines.at(-1)?.message).toBe("application stopped");
+  expect(harness.supervisor.stopResult?.outcome).toBe("aborted");
+});
+
+const stopSteps = {
+  stop: ({ supervisor }) => supervisor.stop("SIGTERM", 1_000),
+  kill: ({ supervisor }) => supervisor.kill(),
+  timeout: (harness) => harness.advance(1_000),
+  bypass: ({ app }) => app.bypassServer(),
+  orphan: ({ app }) => app.orphanWorkers(),
+  restart: (harness) => harness.advance(100),
+  exit: (harness) => harness.exit({ kind: "exited", status: 0 }),
+};
+
+test.for([
+  ["stop exit", "exited"],
+  ["stop orphan exit", "exited"],
+  ["stop exit kill", "exited"],
+  ["stop exit timeout", "exited"],
+  ["orphan exit restart stop exit", "exited"],
+  ["stop timeout exit", "killed"],
+  ["stop timeout kill exit", "killed"],
+  ["stop bypass exit", "bypassed"],
+  ["stop bypass timeout exit", "bypassed"],
+  ["stop kill exit", "aborted"],
+  ["exit stop", "not-running"],
+  ["orphan stop exit", "not-running"],
+  ["stop", undefined],
+  ["exit", undefined],
+])("after the steps %s, the outcome of the stop is %s", async ([steps, outcome]) => {
+  const harness = await new Harness("always").start();
+  for (const step of steps.split(" ")) {
+    await stopSteps[step](harness);
+    await flushPromises();
+  }
+  expect(harness.supervisor.stopResult?.outcome).toBe(outcome);
+});
+
+test.for([
+  ["SIGTERM", { kind: "exited", status: 0 }, true],
+  ["SIGTERM", { kind: "exited", status: 143 }, true],
+  ["SIGTERM", { kind: "signalled", signal: "SIGTERM" }, true],
+  ["SIGQUIT", { kind: "signalled", signal: "SIGQUIT" }, true],
+  ["SIGQUIT", { kind: "signalled", signal: "SIGTERM" }, false],
+  ["SIGTERM", { kind: "signalled", signal: "SIGKILL" }, false],
+  ["SIGTERM", { kind: "exited", status: 1 }, false],
+])("after %s, the exit %j is expected: %s", async ([signal, exit, isExpected]) => {
+  const harness = await new Harness("no").start();
+  harness.supervisor.stop(signal, 1_000);
+  await harness.exit(exit);
+  expect(harness.supervisor.stopResult?.hasExpectedStatus).toBe(isExpected);
 });
 
 test("does not mark an application as ready if it is stopped while it is spawned", async () => {

@@ -1,0 +1,51 @@
+// The log line that says how `gossipd run` stopped its application. Scripts such as
+// docker/site/deploy.sh read its fields, so their names, order and values are a stable interface
+// (docs/guides/containers.md#the-stop-report).
+import type { StructuredLogger } from "../../base/log.js";
+import type { BalancerDrainAck } from "../../lb/cluster/balancer-acks.js";
+import type { ApplicationStop } from "../../supervise/supervisor.js";
+
+/**
+ * How the drain before a stop ended.
+ *
+ * - `confirmed`: every balancer reported that no request can reach the member.
+ * - `timed-out`: requests were open at the deadline.
+ * - `unconfirmed`: a balancer may still have sent requests, or could not be asked.
+ * - `no-balancer`: the agent knew of no balancer.
+ * - `skipped`: draining is disabled, or the agent stopped without leaving.
+ */
+export type DrainOutcome = "confirmed" | "timed-out" | "unconfirmed" | "no-balancer" | "skipped";
+
+/**
+ * Summarizes the balancers' final responses. `hasAbsentBalancer` is true if a balancer's agent is not
+ * running. The first rule that applies decides.
+ */
+export function judgeDrain(
+  acks: readonly BalancerDrainAck[],
+  hasAbsentBalancer: boolean,
+): DrainOutcome {
+  if (acks.some(hadOpenRequests)) return "timed-out";
+  if (hasAbsentBalancer) return "unconfirmed";
+  if (acks.some(({ done, warning }) => !done || warning !== undefined)) return "unconfirmed";
+  return acks.length > 0 ? "confirmed" : "no-balancer";
+}
+
+/** Logs the result of a stop, as a warning if a request or the application's clean-up may be lost. */
+export function logStopReport(
+  log: StructuredLogger,
+  drain: DrainOutcome,
+  { hasExpectedStatus, outcome, reason, status }: ApplicationStop,
+): void {
+  const hasDrainFailed = drain === "timed-out" || drain === "unconfirmed";
+  const clean = !hasDrainFailed && outcome === "exited" && hasExpectedStatus;
+  const fields = { clean, drain, application: outcome, status, reason };
+  log[clean ? "info" : "warn"](fields, "application stopped");
+}
+
+/**
+ * At the deadline, the built-in balancer closes the requests and a handler pool leaves them open.
+ * Requests to a server that is still in rotation do not count, because no timeout would end them.
+ */
+function hadOpenRequests({ closed = 0, inUse, state }: BalancerDrainAck): boolean {
+  return closed > 0 || (state === "draining" && inUse > 0);
+}

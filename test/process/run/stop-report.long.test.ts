@@ -1,0 +1,153 @@
+// The fields of the stop report are a stable interface. Scripts that users have copied depend on
+// their names, order and values, so do not change the expectations here.
+import { expect } from "vitest";
+import { runTest } from "../../support/agent/run-fixture.js";
+
+const test = runTest.concurrent;
+
+const server = "echo serving; exec sleep 600";
+const deafServer = "trap '' TERM; echo serving; while :; do sleep 0.1; done";
+
+/** Returns the level and the stable fields of each report in a text log. */
+function listReports(log: string): string[] {
+  const reports = log.matchAll(/\[(\w+)\].* (clean=\S+ drain=\S+ application=\S+ status=\d+) /g);
+  return Array.from(reports, ([, level, fields]) => `${level} ${fields}`);
+}
+
+/** The flags of a balancer that always reports `state`, with two requests unless that is `out`. */
+function balancerFlags(state: string): string[] {
+  const response = { balancer: "edge", node: "app", state, inUse: state === "out" ? 0 : 2 };
+  return [
+    "-tag=balancer=edge",
+    `-event-handler=query:lb-drained=echo '${JSON.stringify(response)}'`,
+  ];
+}
+
+async function waitUntilJoined(proc): Promise<void> {
+  await proc.waitForOutput("serving\n");
+  await proc.waitForOutput("EventMemberJoin: peer");
+}
+
+test.for([
+  ["out", "60s", "INFO clean=true drain=confirmed"],
+  ["draining", "5s", "WARN clean=false drain=timed-out"],
+  ["serving", "1s", "WARN clean=false drain=unconfirmed"],
+  ["serving", "0", "INFO clean=true drain=skipped"],
+])(
+  "if the balancer says %s during a drain of %s, reports %s",
+  async ([state, timeout, report], { peer, script }) => {
+    const balancer = await peer(balancerFlags(state));
+    const flags = [`-retry-join=${balancer.ip}`, `-drain-timeout=${timeout}`, "-stop-timeout=60s"];
+    const proc = script(server, { flags });
+    await waitUntilJoined(proc);
+    proc.signal("SIGTERM");
+    expect(await proc.exited).toBe(143);
+    expect(listReports(proc.stderr)).toEqual([`${report} application=exited status=143`]);
+  },
+);
+
+test("reports an unconfirmed drain if the balancer's agent has left", async ({ peer, script }) => {
+  const balancer = await peer(balancerFlags("out"));
+  const proc = script(server, { flags: [`-retry-join=${balancer.ip}`] });
+  await waitUntilJoined(proc);
+  balancer.signal("SIGINT");
+  await proc.waitForOutput("EventMemberLeave: peer");
+  proc.signal("SIGTERM");
+  await proc.exited;
+  expect(listReports(proc.stderr)).toEqual([expect.stringContaining("drain=unconfirmed")]);
+});
+
+test("reports a second signal during the drain", async ({ peer, script }) => {
+  const balancer = await peer(balancerFlags("draining"));
+  const proc = script(server, { flags: [`-retry-join=${balancer.ip}`, "-drain-timeout=10m"] });
+  await waitUntilJoined(proc);
+  proc.signal("SIGTERM");
+  await proc.waitForOutput("waiting for load balancers");
+  proc.signal("SIGTERM");
+  await proc.exited;
+  expect(listReports(proc.stderr)).toEqual([
+    "WARN clean=false drain=unconfirmed application=aborted status=137",
+  ]);
+});
+
+test("reports an application that dies during the drain", async ({ peer, script }) => {
+  const balancer = await peer(balancerFlags("serving"));
+  const flags = [`-retry-join=${balancer.ip}`, "-drain-timeout=10m"];
+  const proc = script(`echo $$; ${server}`, { flags });
+  await waitUntilJoined(proc);
+  proc.signal("SIGTERM");
+  await proc.waitForOutput("waiting for load balancers");
+  process.kill(Number.parseInt(proc.stdout, 10), "SIGTERM");
+  await proc.waitForOutput("application exited");
+  balancer.signal("SIGINT");
+  await proc.exited;
+  expect(listReports(proc.stderr)).toEqual([
+    "WARN clean=false drain=unconfirmed application=not-running status=143",
+  ]);
+});
+
+test.for([
+  [server, "-stop-timeout=60s", undefined],
+  [deafServer, "-stop-timeout=100ms", "killed status=137"],
+  [
+    "trap 'exit 3' TERM; echo serving; while :; do sleep 0.1; done",
+    "-stop-timeout=60s",
+    "exited status=3",
+  ],
+])(
+  "at level warn, reports only an unclean stop (%s, %s)",
+  async ([app, flag, result], { script }) => {
+    const proc = script(app, { flags: ["-log-level=warn", flag] });
+    await proc.waitForOutput("serving\n");
+    proc.signal("SIGTERM");
+    await proc.exited;
+    const expected = result ? [`WARN clean=false drain=no-balancer application=${result}`] : [];
+    expect(listReports(proc.stderr)).toEqual(expected);
+  },
+);
+
+const primary = "sh -c 'sleep 600 & echo serving; wait'";
+const mainOnly = "-stop-main-only";
+const otherSignal = "-stop-signal=USR1";
+
+test.for([
+  ["a primary below a wrapper", [mainOnly], "bypassed", `${primary}; :`],
+  ["a server below a wrapper", [mainOnly, otherSignal], "bypassed", `sh -c '${server}'; :`],
+  ["a server below a wrapper", [mainOnly], "exited", `sh -c '${server}'; :`],
+  ["a primary below a wrapper", [], "exited", `${primary}; :`],
+  [
+    "a main process with a handler",
+    [mainOnly],
+    "exited",
+    `trap 'exit 143' TERM; ${primary} & wait`,
+  ],
+  ["a server beside a helper", [mainOnly], "exited", `sleep 600 & ${server}`],
+  ["a server alone", [mainOnly, otherSignal], "exited", server],
+])("reports %s, stopped with %j, as %s", async ([, flags, outcome, app], { script }) => {
+  const proc = script(app, { flags: [...flags, "-stop-timeout=60s"] });
+  await proc.waitForOutput("serving\n");
+  proc.signal("SIGTERM");
+  await proc.exited;
+  expect(listReports(proc.stderr)).toEqual([expect.stringContaining(`application=${outcome}`)]);
+  const advisesExec = /\[WARN\].* remedy="start the server directly.*exec/.test(proc.stderr);
+  expect(advisesExec).toBe(outcome === "bypassed");
+});
+
+test("has the same fields in a JSON log, after gossipd leave", async ({ script }) => {
+  const proc = script(server, { flags: ["-log-format=json", "-stop-timeout=60s"] });
+  await proc.waitForState("ready");
+  await proc.cli("leave");
+  await proc.exited;
+  expect(proc.stderr.split("\n").filter((line) => line.includes('"clean"'))).toEqual([
+    expect.stringContaining(
+      ',"clean":true,"drain":"no-balancer","application":"exited","status":143,',
+    ),
+  ]);
+});
+
+test("reports no stop if the application exits by itself", async ({ script }) => {
+  const proc = script("exit 1");
+  await proc.exited;
+  expect(proc.stderr).toContain("shutdown complete");
+  expect(listReports(proc.stderr)).toEqual([]);
+});

@@ -1,0 +1,46 @@
+import { expect, test } from "vitest";
+import { judgeDrain, logStopReport } from "../../../../src/agent/components/stop-report.js";
+import { RecordedLog } from "../../../support/recorded-log.js";
+
+const out = { state: "out", inUse: 0, done: true };
+const busy = { state: "draining", inUse: 2, done: false };
+const silent = { state: undefined, inUse: 0, done: false };
+
+test.for([
+  ["no balancer", [], false, "no-balancer"],
+  ["confirmations", [out, out], false, "confirmed"],
+  ["a confirmation for the last server", [{ ...out, emptied: ["web"] }], false, "confirmed"],
+  ["open requests", [out, busy], false, "timed-out"],
+  ["requests that the balancer closed", [{ ...out, closed: 1 }], false, "timed-out"],
+  ["open requests beside other problems", [silent, busy], true, "timed-out"],
+  ["a silent balancer", [out, silent], false, "unconfirmed"],
+  ["a server still in rotation", [{ ...busy, state: "serving" }], false, "unconfirmed"],
+  ["an unfinished drain without requests", [{ ...busy, inUse: 0 }], false, "unconfirmed"],
+  ["a confirmation with a warning", [{ ...out, warning: "old worker" }], false, "unconfirmed"],
+  ["a confirmation beside an absent balancer", [out], true, "unconfirmed"],
+  ["only an absent balancer", [], true, "unconfirmed"],
+])("judges a drain with %s", ([, acks, hasAbsentBalancer, outcome]) => {
+  expect(judgeDrain(acks, hasAbsentBalancer)).toBe(outcome);
+});
+
+test.for([
+  ["confirmed", "exited", true, "info"],
+  ["no-balancer", "exited", true, "info"],
+  ["skipped", "exited", true, "info"],
+  ["timed-out", "exited", true, "warn"],
+  ["unconfirmed", "exited", true, "warn"],
+  ["confirmed", "exited", false, "warn"],
+  ["confirmed", "killed", true, "warn"],
+  ["confirmed", "bypassed", true, "warn"],
+  ["confirmed", "aborted", true, "warn"],
+  ["confirmed", "not-running", true, "warn"],
+])(
+  "logs drain=%s application=%s (expected status: %s) at level %s",
+  ([drain, outcome, hasExpectedStatus, level]) => {
+    const log = new RecordedLog();
+    logStopReport(log, drain, { outcome, hasExpectedStatus, status: 0, reason: "exit status 0" });
+    expect(log.lines).toMatchObject([
+      { level, fields: { clean: level === "info", drain, application: outcome } },
+    ]);
+  },
+);
