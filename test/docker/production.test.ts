@@ -1,84 +1,213 @@
-// Runs the complete site of the production checklist, and replaces its servers under traffic.
-import { expect, onTestFinished, test } from "vitest";
-import { createTempDir, removeTempDir } from "../support/harness/temp-dir.js";
+// Runs a copy of docker/site as the production checklist says, and deploys with its script.
+import { describe, expect, onTestFinished, test } from "vitest";
+import { signalGroup } from "../../src/system/process-group.js";
 import { defaultWaitTimeout, timeUntil } from "../support/harness/waiting.js";
-import { ContainerLog } from "./production/container-log.js";
-import {
-  deployCommands,
-  siteAddress,
-  startCommands,
-  writeRelease,
-  writeSite,
-} from "./production/site.js";
+import { startLoad } from "../traffic/harness/start-load.js";
+import { Site, siteAddress } from "./production/site.js";
 import { SiteTraffic } from "./production/traffic.js";
-import { buildTimeout } from "./support/engine.js";
-import { ComposeProject } from "./support/project.js";
-import { requireCpuController, requireMemoryController } from "./support/resource-limits.js";
+import { buildTimeout, docker, run } from "./support/engine.js";
 
-test("a deploy during 30 s requests loses none, and every 10 s shutdown finishes", {
-  timeout: 2 * buildTimeout,
-}, async (context) => {
-  await requireCpuController(context);
-  await requireMemoryController(context);
-  // npm forwards a signal to its child, which is the server only if the shell has replaced itself.
-  // The first release covers that case, and the second the other.
-  const project = await startSite("exec node server.js");
-  const oldLogs = await followServers(project);
-  const traffic = new SiteTraffic({
-    target: siteAddress,
-    longPath: "/export",
-    requestTimeout: 30_000 + defaultWaitTimeout,
+const options = { timeout: 2 * buildTimeout };
+
+const idleRelease = "setInterval(() => {}, 1000);\n";
+
+describe("a clean deploy", options, () => {
+  test("loses none of its 30 s requests, and every worker finishes its 10 s shutdown", async (context) => {
+    const site = await Site.start(context, { shutdownMillis: 10_000 });
+    const old = await site.project.containers("web");
+    const traffic = await startLongRequests(old);
+    site.write("web/release", "2");
+
+    const { output, status } = await site.deploy();
+
+    const { short, long } = await traffic.stop();
+    expect.soft(short.lost, `lost of ${short.total} short requests`).toEqual([]);
+    expect.soft(long.lost, `lost of ${long.total} long requests`).toEqual([]);
+    expect(status, output).toBe(0);
+    expect(output.match(/Clean stop/g)).toHaveLength(2);
+    for (const log of old.map((id) => site.readKeptLog(id))) {
+      // The readiness check must use the path that stores no session.
+      expect(log).toContain("first request: /health\n");
+      expect(log).toMatch(/waiting for load balancers.*export finished.*finished draining/s);
+      expect(log).toMatch(/(shutdown finished.*){2}clean=true.*requesting graceful leave/s);
+      expect(log).not.toContain("[WARN]");
+    }
+    const current = await expectReplaced(site, old);
+    expect(await readLog(await site.project.container("balancer"))).not.toContain("[WARN]");
+    await site.project.compose("up", "-d");
+    expect(await site.project.containers("web")).toEqual(current);
   });
-  onTestFinished(async () => void (await traffic.stop()));
-  await timeUntil("every server has a long request", () =>
-    oldLogs.every(({ text }) => text.includes("export started")),
-  );
-  // The readiness check must use the path that stores no session.
-  for (const { text } of oldLogs) expect(text).toContain("first request: /health\n");
-  writeRelease(project.directory, "node server.js");
-  await project.runCommands(deployCommands);
 
-  const { short, long } = await traffic.stop();
-  expect.soft(short.lost, `lost of ${short.total} short requests`).toEqual([]);
-  expect.soft(long.lost, `lost of ${long.total} long requests`).toEqual([]);
-  for (const { ended } of oldLogs) {
-    expect
-      .soft(await ended)
-      .toMatch(/waiting for load balancers.*export finished.*finished draining/s);
-    expectGracefulStop(await ended);
-  }
+  test("accepts status 143 in a JSON log, after the balancer was recreated", async (context) => {
+    const site = await Site.start(context, {
+      environment: { GOSSIPD_LOG_FORMAT: "json" },
+      prepare: (copy) => copy.edit("web/server.js", /^process.once.*/m, ""),
+    });
+    await site.project.compose("up", "-d", "--force-recreate", "balancer");
+    await site.project.exec("balancer", "gossipd wait -members 2 -tag role=web -serving -agree");
+    const { output, status } = await site.deploy();
+    expect(status, output).toBe(0);
+    expect(output.match(/exit status 143.*\n +Clean stop/g)).toHaveLength(2);
+  });
 
-  const newLogs = await followServers(project);
-  await project.compose("stop", "web");
-  for (const { ended } of newLogs) expectGracefulStop(await ended);
-  await project.exec("balancer", "gossipd wait -members 4 -status left");
+  test("at log level warn, succeeds without calling the stops clean", async (context) => {
+    const site = await Site.start(context, { environment: { GOSSIPD_LOG_LEVEL: "warn" } });
+    const { output, status } = await site.deploy();
+    expect(status, output).toBe(0);
+    expect(output.match(/No problem was logged/g)).toHaveLength(2);
+  });
 });
 
-/** Starts a site that is removed after the test. */
-async function startSite(startScript: string): Promise<ComposeProject> {
-  const directory = createTempDir("production");
-  writeSite(directory);
-  writeRelease(directory, startScript);
-  const project = new ComposeProject({ stack: "production-", directory, file: "compose.yaml" });
-  onTestFinished(async ({ task }) => {
-    if (task.result?.state === "fail") process.stderr.write(await project.logs(20));
-    await project.down();
-    removeTempDir(directory);
+describe("an unclean stop", options, () => {
+  test.for([
+    {
+      setting: "GOSSIPD_DRAIN_TIMEOUT",
+      timeouts: { GOSSIPD_DRAIN_TIMEOUT: "6s" },
+      environment: { GOSSIPD_LOG_FORMAT: "json" },
+      shutdownMillis: 0,
+      hasLongRequests: true,
+    },
+    {
+      setting: "GOSSIPD_STOP_TIMEOUT",
+      timeouts: { GOSSIPD_STOP_TIMEOUT: "1s" },
+      environment: { GOSSIPD_LOG_LEVEL: "warn" },
+      shutdownMillis: 600_000,
+    },
+    {
+      setting: "stop_grace_period",
+      timeouts: { stop_grace_period: "3s" },
+      shutdownMillis: 600_000,
+    },
+  ])("names only $setting if that is too short", async (scenario, context) => {
+    const site = await Site.start(context, scenario);
+    const old = await site.project.containers("web");
+    if (scenario.hasLongRequests) await startLongRequests(old);
+    const { output, status } = await site.deploy();
+    expect(status, output).toBe(2);
+    const advice = `Raise ${scenario.setting}`;
+    expect(output.match(/Raise \w+/g), output).toEqual([advice, advice]);
+    expect(output.includes("WebSocket")).toBe(scenario.hasLongRequests === true);
+    await expectReplaced(site, old);
   });
-  await project.down();
-  // An uncached build can take longer than a block of commands may.
-  await project.compose("build", "--quiet");
-  await project.runCommands(startCommands);
-  return project;
+
+  test("names the wrapper if npm start keeps the workers from their clean-up", async (context) => {
+    const site = await Site.start(context, {
+      shutdownMillis: 0,
+      prepare(copy) {
+        copy.write("web/package.json", JSON.stringify({ scripts: { start: "node server.js" } }));
+        copy.edit("web/Dockerfile", '"node", "server.js"', '"npm", "start"');
+      },
+    });
+    const old = await site.project.containers("web");
+    const { output, status } = await site.deploy();
+    expect(status, output).toBe(2);
+    expect(output.match(/Start the server directly/g)).toHaveLength(2);
+    for (const id of old) expect(site.readKeptLog(id)).not.toContain("shutdown finished");
+  });
+
+  test("does not take the report of an earlier stop for that of a killed container", async (context) => {
+    const site = await Site.start(context);
+    const [killed] = await site.project.containers("web");
+    await docker("restart", killed);
+    await docker("kill", killed);
+    const { output, status } = await site.deploy();
+    expect(status, output).toBe(2);
+    expect(output).toContain(`${killed}: exit status 137\n`);
+    expect(await site.project.containers("web")).toHaveLength(2);
+  });
+
+  test("is assumed if the log cannot be read", async (context) => {
+    const site = await Site.start(context, {
+      environment: { GOSSIPD_LOG_LEVEL: "warn" },
+      prepare: (copy) => copy.edit("compose.yaml", "scale: 2", "$&\n    logging: {driver: none}"),
+    });
+    const { output, status } = await site.deploy();
+    expect(status, output).toBe(2);
+    expect(output.match(/could not be checked/g)).toHaveLength(2);
+  });
+});
+
+describe("a broken release", options, () => {
+  test("is removed without losing requests, and docker compose up does not start it", async (context) => {
+    const site = await Site.start(context);
+    const working = await site.project.containers("web");
+    const load = startLoad({ target: siteAddress, rate: 20, clients: { fresh: 2, kept: 2 } });
+    const expectRolledBack = async ({ output, status }, reason: string): Promise<void> => {
+      expect(status, output).toBe(1);
+      expect(output).toContain(`nothing was deployed: ${reason}`);
+      await site.project.compose("up", "-d");
+      expect(await site.project.containers("web")).toEqual(working);
+    };
+
+    site.write("web/server.js", 'throw new Error("a setting is missing");\n');
+    // Only the crash can end this wait in time.
+    const crash = await site.deploy({ START_TIMEOUT: "86400" });
+    await expectRolledBack(crash, "a new container crashed");
+    expect(crash.output).toContain("a setting is missing");
+
+    site.write("web/server.js", idleRelease);
+    const timeout = await site.deploy({ START_TIMEOUT: "3" });
+    await expectRolledBack(timeout, "the new containers did not serve within 3 s");
+
+    const deploy = site.startDeploy({ START_TIMEOUT: "86400" });
+    await timeUntil("the deploy waits", () => deploy.stdout.includes("Waiting for"));
+    signalGroup(deploy.pid, "SIGINT");
+    const status = await deploy.exited;
+    await expectRolledBack({ status, output: deploy.combinedOutput }, "interrupted");
+
+    site.edit("web/Dockerfile", "WORKDIR", "RUN false\nWORKDIR");
+    await expectRolledBack(await site.deploy(), "the build failed");
+
+    await load.waitForRequests(100);
+    expect((await load.stop()).lost).toEqual([]);
+  });
+});
+
+describe("the deploy after an interrupted one", options, () => {
+  test("lets draining containers finish, and ends with the configured replicas", async (context) => {
+    const site = await Site.start(context, { shutdownMillis: 0 });
+    const old = await site.project.containers("web");
+    const traffic = await startLongRequests(old);
+    const first = site.startDeploy();
+    for (const id of old) await waitForLog(id, "waiting for load balancers");
+    signalGroup(first.pid, "SIGINT");
+    expect(await first.exited).toBe(2);
+    const all = await site.project.containers("web");
+    expect(all).toHaveLength(4);
+
+    const { output, status } = await site.deploy();
+
+    const { short, long } = await traffic.stop();
+    expect([...short.lost, ...long.lost]).toEqual([]);
+    expect(status, output).toBe(0);
+    expect(output.match(/Clean stop/g)).toHaveLength(4);
+    for (const id of old) expect(site.readKeptLog(id).match(/Caught signal/g)).toHaveLength(1);
+    await expectReplaced(site, all);
+  });
+});
+
+/** Starts traffic, and waits until each of `containers` has a request of 30 s. */
+async function startLongRequests(containers: readonly string[]): Promise<SiteTraffic> {
+  const requestTimeout = 30_000 + defaultWaitTimeout;
+  const traffic = new SiteTraffic({ target: siteAddress, longPath: "/export", requestTimeout });
+  onTestFinished(async () => void (await traffic.stop()));
+  for (const id of containers) await waitForLog(id, "export started");
+  return traffic;
 }
 
-async function followServers(project: ComposeProject): Promise<ContainerLog[]> {
-  const containers = await project.containers("web");
-  expect(containers).toHaveLength(2);
-  return containers.map((container) => new ContainerLog(container));
+async function waitForLog(container: string, text: string): Promise<void> {
+  const hasText = async (): Promise<boolean> => (await readLog(container)).includes(text);
+  await timeUntil(`${container} logs "${text}"`, hasText, { interval: 200 });
 }
 
-/** The agent logs its leave only if the grace period has not ended before. */
-function expectGracefulStop(log: string): void {
-  expect.soft(log).toMatch(/shutdown started.*shutdown finished.*requesting graceful leave/s);
+function readLog(container: string): Promise<string> {
+  return run("sh", ["-c", `docker logs ${container} 2>&1`]);
+}
+
+/** Expects that two new containers are all that remains, and returns them. */
+async function expectReplaced(site: Site, old: readonly string[]): Promise<string[]> {
+  const current = await site.project.containers("web");
+  expect(current).toHaveLength(2);
+  expect(current.filter((id) => old.includes(id))).toEqual([]);
+  return current;
 }

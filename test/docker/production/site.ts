@@ -1,59 +1,110 @@
-import { mkdirSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
-import {
-  readCodeBlocks,
-  readDocPage,
-  readHereDocument,
-  readShellBlock,
-} from "../../support/docs/doc-pages.js";
+import { cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { onTestFinished, type TestContext } from "vitest";
+import { readDocPage, readShellBlock, root } from "../../support/docs/doc-pages.js";
+import { ManagedProcess } from "../../support/harness/managed-process.js";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
 import { gossipdImage } from "../support/engine.js";
-import { readDockerfile } from "../tutorial/images.js";
+import { ComposeProject } from "../support/project.js";
+import { requireCpuController, requireMemoryController } from "../support/resource-limits.js";
+
+export interface SiteOptions {
+  /** Replaces the placeholder with the test's application, whose workers take this long to shut down. */
+  readonly shutdownMillis?: number;
+  /** New values for keys of compose.yaml's `x-timeouts`. */
+  readonly timeouts?: Readonly<Record<string, string>>;
+  /** Further variables of the web service. */
+  readonly environment?: Readonly<Record<string, string>>;
+  /** Makes further changes before the site starts. */
+  readonly prepare?: (site: Site) => void;
+}
 
 const page = "docs/production.md";
-const tutorial = "docs/tutorial.md";
 
 /** The engine may be the developer's own, so the site's port is published only on loopback. */
 export const siteAddress = { host: "127.0.0.1", port: 8094 };
 
-/** The page's commands that create the key, start the site and run `gossipd doctor`. */
-export const startCommands = readShellBlock(page, "keygen").replace(
-  "gossipd keygen",
-  `${gossipdImage} keygen`,
-);
+/** A copy of docker/site that is removed after the test. */
+export class Site {
+  readonly project: ComposeProject;
 
-/** "Deploy with Compose", adapted as the page says. */
-export const deployCommands = readShellBlock("docs/guides/containers.md", "--scale").replace(
-  " ha ",
-  " balancer ",
-);
-
-/** Writes the files of the page's complete site, except for those of {@link writeRelease}. */
-export function writeSite(directory: string): void {
-  const { host, port } = siteAddress;
-  const files = {
-    // Compose rejects every command without a key. The start commands replace this invalid one.
-    ".env": "GOSSIPD_ENCRYPT_KEY=invalid\n",
-    "compose.yaml": readBlock("yaml").replace("8000:8000", `${host}:${port}:8000`),
-    "balancer/Dockerfile": readDockerfile(tutorial),
-    // Retries would hide lost requests.
-    "balancer/haproxy.cfg": readBlock("haproxy").replace(/retries \d+/, "retries 0"),
-    "balancer/update.sh": readHereDocument(tutorial, "update.sh"),
-    "balancer/reload-haproxy.sh": readDocPage("handlers/reload-haproxy.sh"),
-    "web/Dockerfile": `FROM node:24-bookworm-slim\nWORKDIR /app\nCOPY . .\n${readDockerfile(page)}`,
-    "web/server.js": readDocPage("test/docker/production/server.js"),
-  };
-  for (const [name, text] of Object.entries(files)) {
-    const path = join(directory, name);
-    mkdirSync(dirname(path), { recursive: true });
-    writeFileSync(path, text, { mode: 0o755 });
+  /** Copies the site, and starts it with the checklist's commands. */
+  static async start(context: TestContext, options: SiteOptions = {}): Promise<Site> {
+    await requireCpuController(context);
+    await requireMemoryController(context);
+    const site = new Site(options);
+    const { project } = site;
+    const createKey = readShellBlock(page, "keygen").replace(/^(docker build|cp) .*\n/gm, "");
+    await project.runCommands(createKey.replace("gossipd keygen", `${gossipdImage} keygen`));
+    onTestFinished(async ({ task }) => {
+      if (task.result?.state === "fail") process.stderr.write(await project.logs(20));
+      await project.down();
+    });
+    await project.down();
+    // An uncached build can take longer than a block of commands may.
+    await project.compose("build", "--quiet");
+    await project.runCommands(readShellBlock(page, "gossipd doctor"));
+    return site;
   }
-}
 
-/** Sets the script that `npm start` runs, which also makes the next build a new image. */
-export function writeRelease(directory: string, start: string): void {
-  writeFileSync(join(directory, "web/package.json"), JSON.stringify({ scripts: { start } }));
-}
+  private constructor({ environment = {}, prepare, shutdownMillis, timeouts = {} }: SiteOptions) {
+    const directory = createTempDir("production");
+    onTestFinished(() => removeTempDir(directory));
+    cpSync(join(root, "docker/site"), directory, { recursive: true });
+    this.project = new ComposeProject({ stack: "production-", directory, file: "compose.yaml" });
+    for (const file of ["balancer/Dockerfile", "web/Dockerfile"])
+      this.edit(file, /--from=gossipd/g, `--from=${gossipdImage}`);
+    this.edit("compose.yaml", "8000:8000", `${siteAddress.host}:${siteAddress.port}:8000`);
+    // Retries would hide lost requests.
+    this.edit("balancer/haproxy.cfg", /retries \d+/, "retries 0");
+    for (const [key, value] of Object.entries(timeouts))
+      this.edit("compose.yaml", new RegExp(`(${key}: &\\S+) \\S+`), `$1 ${value}`);
+    const variables = { ...environment, SHUTDOWN_MILLIS: String(shutdownMillis) };
+    for (const [name, value] of Object.entries(variables))
+      this.edit(
+        "compose.yaml",
+        /^ +GOSSIPD_RETRY_JOIN: balancer.*\n/m,
+        `$&      ${name}: "${value}"\n`,
+      );
+    if (shutdownMillis !== undefined)
+      this.write("web/server.js", readDocPage("test/docker/production/server.js"));
+    prepare?.(this);
+  }
 
-function readBlock(language: string): string {
-  return readCodeBlocks(page, language).join("");
+  write(file: string, text: string): void {
+    writeFileSync(join(this.project.directory, file), text);
+  }
+
+  /** Replaces text in one of the site's files. Throws if it is not found. */
+  edit(file: string, search: string | RegExp, replacement: string): void {
+    const text = readFileSync(join(this.project.directory, file), "utf8");
+    if (text.replace(search, "") === text) throw new Error(`${file} does not contain ${search}`);
+    this.write(file, text.replace(search, replacement));
+  }
+
+  /** Starts deploy.sh in its own process group, as an interactive shell would. */
+  startDeploy(variables: Readonly<Record<string, string>> = {}): ManagedProcess {
+    const { cwd, env } = this.project.shellOptions;
+    const options = { cwd, env: { ...env, ...variables }, detached: true };
+    const deploy = new ManagedProcess(
+      "deploy.sh",
+      [readShellBlock(page, "deploy.sh").trim()],
+      options,
+    );
+    onTestFinished(() => deploy.end());
+    return deploy;
+  }
+
+  async deploy(variables?: Readonly<Record<string, string>>) {
+    const deploy = this.startDeploy(variables);
+    return { status: await deploy.exited, output: deploy.combinedOutput };
+  }
+
+  /** Returns the log that a deploy has kept of a container. */
+  readKeptLog(container: string): string {
+    const directory = join(this.project.directory, "logs");
+    const file = readdirSync(directory).find((name) => name.endsWith(`-${container}.log`));
+    if (file === undefined) throw new Error(`no log of ${container} was kept`);
+    return readFileSync(join(directory, file), "utf8");
+  }
 }

@@ -43,10 +43,15 @@ export class ComposeProject {
     return await run("docker", composeArgs, { cwd: this.directory, env: this.#env, ...timeout });
   }
 
+  /** The directory and the variables with which a plain `docker compose` acts on this project. */
+  get shellOptions(): { readonly cwd: string; readonly env: Readonly<Record<string, string>> } {
+    const env = { ...this.#env, COMPOSE_PROJECT_NAME: this.name, COMPOSE_FILE: this.#file };
+    return { cwd: this.directory, env };
+  }
+
   /** Runs shell commands from the manual, in which `docker compose` acts on this project. */
   async runCommands(commands: string): Promise<string> {
-    const env = { ...this.#env, COMPOSE_PROJECT_NAME: this.name, COMPOSE_FILE: this.#file };
-    return await run("sh", ["-ec", `exec </dev/null\n${commands}`], { cwd: this.directory, env });
+    return await run("sh", ["-ec", `exec </dev/null\n${commands}`], this.shellOptions);
   }
 
   /** Runs the block of the stack's README that contains `text`, except for building gossipd and `cd`. */

@@ -65,14 +65,28 @@ test("the tutorial's haproxy.cfg is the README's, apart from comments and the li
   );
 });
 
-test("the production checklist's haproxy.cfg is the tutorial's, apart from timeout server", () => {
-  const settings = readHereDocument("docs/tutorial.md", "haproxy.cfg");
-  expect(readCodeBlocks("docs/production.md", "haproxy")).toEqual([
-    settings.replace("timeout server 30s", "timeout server 35s"),
-  ]);
+test("the site's update.sh is the README's", () => {
+  expect(readDocPage("docker/site/balancer/update.sh")).toBe(
+    readHereDocument("README.md", "update.sh"),
+  );
 });
 
-test.for(["README.md", "docs/production.md"])(
+test("the site's haproxy.cfg is the tutorial's, apart from comments and timeout server", () => {
+  const settings = readHereDocument("docs/tutorial.md", "haproxy.cfg");
+  expect(readDocPage("docker/site/balancer/haproxy.cfg").replaceAll(/ +#.*/g, "")).toBe(
+    settings.replace("timeout server 30s", "timeout server 35s"),
+  );
+});
+
+test("the site's balancer image is the tutorial's, apart from how it gets the scripts", () => {
+  const listInstructions = (dockerfile: string): string[] =>
+    dockerfile.split("\n").filter((line) => !/^#|^(COPY|RUN chmod).* \/lb\//.test(line));
+  expect(listInstructions(readDocPage("docker/site/balancer/Dockerfile"))).toEqual(
+    listInstructions(readCodeBlocks("docs/tutorial.md", "dockerfile").join("")),
+  );
+});
+
+test.for(["README.md", "docs/production.md", "docker/site/compose.yaml"])(
   "%s reserves as much memory as the containers guide",
   (page) => {
     expect(readDocPage(page)).toContain(` ${readReservedMebibytes()} MiB `);
