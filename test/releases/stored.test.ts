@@ -180,3 +180,26 @@ test.for(listReleases("stored/pool"))(
     expect(agent.output).not.toMatch(/unreadable|Unrecognized|\[ERR\]/);
   },
 );
+
+test.for(listReleases("stored/replay"))(
+  "an agent handles the user events that release %s deferred, and no earlier one",
+  async (release, { directory, expect, start }) => {
+    copyState(join(releases, release, "stored/replay"), directory);
+    const snapshot = join(directory, "snapshot");
+    const clocks = readFileSync(snapshot, "utf8").match(/(?<=^event-clock: )\d+/gm);
+    expect(clocks?.slice(-2)).toEqual(["3", "1"]);
+    // A new cluster gives these events the Lamport times that they had in the recording.
+    const sender = await start([], { name: "sender" });
+    const env = { SERF_RPC_ADDR: sender.rpc };
+    for (const name of ["first", "second", "third"])
+      await runCli("gossipd", ["event", "-coalesce=false", name], { env });
+
+    const events = join(directory, "events");
+    writeFileSync(events, "");
+    const handler = `-event-handler=user=echo "$SERF_USER_EVENT" >>${events}`;
+    await start([`-snapshot=${snapshot}`, `-retry-join=${sender.gossip}`, handler], {
+      name: "receiver",
+    });
+    await expect.poll(() => readFileSync(events, "utf8")).toBe("second\nthird\n");
+  },
+);
