@@ -32,11 +32,11 @@ jobs:
   full:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-latest
-    # Together, the stages of .ci/full take about three hours.
+    # Together, the stages of .ci/full take over three hours.
     strategy:
       fail-fast: false
       matrix:
-        stage: [fresh-clone, install, simulation, peers, traffic, versions, differential, demo, systemd, docker]
+        stage: [fresh-clone, node-versions, install, simulation, peers, traffic, versions, differential, demo, systemd, docker]
     timeout-minutes: 90
     container:
       image: node:24-bookworm
