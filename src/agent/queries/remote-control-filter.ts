@@ -24,6 +24,8 @@ export interface RemoteControlFilterDeps {
   readonly lbComponent: Pick<LbComponent, "configuredNames">;
 }
 
+type RefusalLogLevel = "warn" | "debug";
+
 /** After a burst of this many lines, one refusal of each kind is logged per interval. */
 const logBurst = 5;
 const logInterval: Millis = minutes(1);
@@ -97,8 +99,11 @@ export class RemoteControlFilter implements RemoteFilter {
 
   #judgeKeyCommand(now: Instant, { name, sourceNode }: RemoteQueryMessage): QueryDecision {
     const fields = { command: name.replace("_serf_", ""), from: sourceNode };
-    if (!this.#allows("keys")) return this.#reject(now, "keys", fields);
-    if (name !== "_serf_list-keys") this.#logAccepted("keys", fields);
+    const isChange = name !== "_serf_list-keys";
+    // `gossipd doctor` lists the keys, so that refusal is routine on a correct site.
+    if (!this.#allows("keys"))
+      return this.#reject(now, "keys", fields, isChange ? "warn" : "debug");
+    if (isChange) this.#logAccepted("keys", fields);
     return this.#accept();
   }
 
@@ -131,8 +136,13 @@ export class RemoteControlFilter implements RemoteFilter {
   }
 
   /** Uses each command's usual error response, which Serf and earlier releases also understand. */
-  #reject(now: Instant, kind: "lb" | "state" | "keys", fields: LogFields): QueryDecision {
-    this.#recordRefusal(now, kind, fields);
+  #reject(
+    now: Instant,
+    kind: "lb" | "state" | "keys",
+    fields: LogFields,
+    level?: RefusalLogLevel,
+  ): QueryDecision {
+    this.#recordRefusal(now, kind, fields, level);
     const reason = formatRefusal(this.#deps.serf.local.name, kind);
     const response = kind === "keys" ? encodeKeyFailure(reason) : encodeText(`error: ${reason}\n`);
     return { kind: "reject", response };
@@ -142,13 +152,19 @@ export class RemoteControlFilter implements RemoteFilter {
     this.#deps.log.info({ kind, ...truncateFields(fields) }, "accepted remote control");
   }
 
-  #recordRefusal(now: Instant, kind: RemoteControlKind, fields: LogFields): void {
+  #recordRefusal(
+    now: Instant,
+    kind: RemoteControlKind,
+    fields: LogFields,
+    level: RefusalLogLevel = "warn",
+  ): void {
     this.refusals[kind] += 1;
     const limit = this.#logLimits.get(kind) ?? new TokenBucket(1, logInterval, logBurst);
     this.#logLimits.set(kind, limit);
-    if (!limit.tryConsume(now, 1)) return;
+    // Routine refusals must not use up the limit, which would hide a refused change.
+    if (level === "warn" && !limit.tryConsume(now, 1)) return;
     const total = this.refusals[kind];
-    this.#deps.log.warn({ kind, ...truncateFields(fields), total }, "refused remote control");
+    this.#deps.log[level]({ kind, ...truncateFields(fields), total }, "refused remote control");
   }
 }
 

@@ -113,6 +113,19 @@ describe("logging", () => {
     ]);
   });
 
+  test("warns of a refused change of keys, but not of the listings before it", () => {
+    const { filter, judge, log } = createFilter("none");
+    for (let count = 0; count < 10; count += 1) judge("_serf_list-keys");
+    for (const command of ["install", "use", "remove"]) judge(`_serf_${command}-key`);
+    const shown = log.lines.filter(({ level }) => level !== "debug");
+    expect(shown.map(({ fields, level }) => `${level} ${fields.command}`)).toEqual([
+      "warn install-key",
+      "warn use-key",
+      "warn remove-key",
+    ]);
+    expect(filter.refusals.keys).toBe(13);
+  });
+
   test("counts every refusal, and limits the log lines of each kind separately", () => {
     const { filter, judge, log } = createFilter("none");
     for (let count = 0; count < 100; count += 1) filter.acceptsEvent(0, "deploy");
