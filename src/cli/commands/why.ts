@@ -3,6 +3,7 @@ import { hasLeftUndrained } from "../../base/cluster/departure.js";
 import { getReadiness } from "../../base/cluster/readiness.js";
 import { OperatorError, withErrorPrefixAsync } from "../../base/errors.js";
 import { hours, type Millis } from "../../base/units.js";
+import { hasFailedWhileDraining } from "../../observe/interrupted-drain.js";
 import type { MemberReport } from "../../observe/why/member-report.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { suggestClosestName } from "../argv.js";
@@ -91,6 +92,7 @@ async function fetchWhyReport(
     status,
     readiness,
     isUndrained,
+    isDrainInterrupted: member !== undefined && hasFailedWhileDraining(member),
     address,
     since,
     now: Date.now(),

@@ -18,6 +18,7 @@ import {
   formatTimestamp,
 } from "../output.js";
 import type { MemberHistoryResponses } from "./collect-reports.js";
+import { suggestGracePeriod } from "./grace-period.js";
 import { explainReadiness } from "./readiness.js";
 import { explainUndrained, markLeaveUndrained } from "./undrained.js";
 
@@ -29,6 +30,8 @@ export interface MemberIncidentReport {
   readonly readiness?: MemberReadiness | undefined;
   /** Whether the member has left without draining. */
   readonly isUndrained?: boolean;
+  /** Whether the member has failed while it was draining. */
+  readonly isDrainInterrupted?: boolean;
   readonly address: string | undefined;
   readonly since: Millis;
   readonly now: WallTime;
@@ -61,10 +64,10 @@ export function formatMemberIncidentReport(
           name: escapeControlsAndWhitespace,
           clock: (at) => formatTimestamp(at, now),
         });
-  const history = explainMemberHistory(node, collected.reports, formatter);
-  const explanation = report.isUndrained
-    ? markLeaveUndrained(history, formatter.name(node))
-    : history;
+  let explanation = explainMemberHistory(node, collected.reports, formatter);
+  if (report.isUndrained) explanation = markLeaveUndrained(explanation, formatter.name(node));
+  if (report.isDrainInterrupted)
+    explanation = suggestGracePeriod(explanation, formatter.name(node));
   const [newest] = explanation.incidents;
   const render = format === "json" ? formatJsonReport : formatTextReport;
   return {

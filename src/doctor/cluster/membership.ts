@@ -5,12 +5,18 @@ import { formatRefusal } from "../../base/cluster/remote-control.js";
 import { asOperatorErrorOrRethrow, ignoreOperatorError } from "../../base/errors.js";
 import { pluralize } from "../../base/text/format-text.js";
 import type { AgentDiagnosticInfo } from "../../observe/agent-setup.js";
+import {
+  hasFailedWhileDraining,
+  interruptedDrainCause,
+  interruptedDrainRemedy,
+} from "../../observe/interrupted-drain.js";
 import type { RpcClient } from "../../rpc/client.js";
 import {
   createHostRemediationStep,
   type DoctorCheckName,
   type Finding,
   FindingCollector,
+  type FindingDetails,
   formatNameList,
   quotePositionalArgument,
   type RemediationStep,
@@ -103,13 +109,26 @@ function reportReplacedMembers(replaced: readonly Member[]): readonly Finding[] 
   if (first === undefined) return [];
   return new FindingCollector("members", "replaced members").warn(
     `marked as failed, and another member now has the address: ${formatNameList(replaced, 8)}`,
-    {
+    addGracePeriod(replaced, {
       cause:
         "a new container often gets the address of a stopped one; if both are running, they are on different hosts and advertise the same bridge address",
       remedy: (gossipd) =>
         `remove each member that no longer exists: ${gossipd("force-leave")} -prune ${quotePositionalArgument(first.name)}`,
-    },
+    }),
   );
+}
+
+/** Adds the grace period to the cause of a failure, if one of the `failed` members was draining. */
+function addGracePeriod(
+  failed: readonly Member[],
+  details: { readonly cause: string; readonly remedy: RemediationStep },
+): FindingDetails {
+  const member = failed.find(hasFailedWhileDraining);
+  if (member === undefined) return details;
+  return {
+    cause: `${details.cause}; ${member.name} ${interruptedDrainCause}`,
+    remedy: [details.remedy, `if it was being stopped, ${interruptedDrainRemedy}`],
+  };
 }
 
 function getAlivePeers({ members, self }: ClusterCheckContext): readonly Member[] {
@@ -211,7 +230,7 @@ async function checkFailedMember(
   const cause = isRefused
     ? "its agent stopped without leaving the cluster"
     : "its host is down, it advertises an address that this host cannot reach, or a firewall is blocking traffic";
-  return findings.warn(summary, { cause, remedy });
+  return findings.warn(summary, addGracePeriod([member], { cause, remedy }));
 }
 
 /** Reports the alive members that did not ack Serf's built-in ping query. */

@@ -148,6 +148,26 @@ No response from: mute.
     expect(stdout).not.toContain("graceful");
   });
 
+  test.for([
+    ["draining", "refused", "its host is up", true],
+    ["draining", "unreachable", "is unreachable", true],
+    ["draining", "silent", "exists but is not responding", false],
+    ["ready", "refused", "its host is up", false],
+  ] as const)(
+    "for a failure with state=%s and %s connections, says '%s' (grace period: %s)",
+    async ([state, tcp, cause, isSuggested]) => {
+      const cluster = await FakeCluster.create("a");
+      cluster.agent.api.memberList.push(createMember("web", { status: "failed", tags: { state } }));
+      const failure = { ...failureEvent("web", "a"), why: "told" };
+      cluster.record("a", 9_000, { ...refusedProbe("web"), tcp }, failure);
+      const { stdout } = await runCliCommand(cluster.agent, "why", "web");
+      expect(stdout).toContain(cause);
+      expect(/web was draining.*\n.*Next step.*raise its grace period/.test(stdout)).toBe(
+        isSuggested,
+      );
+    },
+  );
+
   test("abbreviates long reporter names in the timeline", async () => {
     const [first = "", second = ""] = ["one", "two"].map(
       (name) => `${name}.production.example.internal`,

@@ -29,6 +29,7 @@ interface Scenario {
   /** Whether web1 has never acked a probe. */
   readonly isNeverAcked?: boolean;
   readonly status?: MemberStatus;
+  readonly tags?: Readonly<Record<string, string>>;
   /** The status that web1 takes once the members have been listed. */
   readonly laterStatus?: MemberStatus;
   readonly encrypted?: boolean;
@@ -62,8 +63,9 @@ async function runCheck(scenario: Scenario = {}) {
     name = "web1",
     reach = reachable,
     status = "alive",
+    tags = {},
   } = scenario;
-  const otherMembers = alone ? [] : [createMember(name, { status, ip: ips[1] })];
+  const otherMembers = alone ? [] : [createMember(name, { status, ip: ips[1], tags })];
   api.memberList = [
     createMember("self", { ip: ips[0] }),
     ...otherMembers,
@@ -217,6 +219,20 @@ test("diagnoses whether a member failed because of a split cluster, blocked UDP 
   expect(formatProblems(await runCheck({ ...failed, reach: ended }))).toContain(
     "its agent stopped without leaving",
   );
+});
+
+test.for<[string, Scenario]>([
+  ["its host is down", { reach: { ...reachable, tcp: "unreachable", udp: "silent" } }],
+  ["its agent stopped", { reach: { ...reachable, tcp: "refused", udp: "refused" } }],
+  ["a new container", { ips: ["192.0.2.1", "192.0.2.1"] }],
+])("adds the grace period to the cause '%s' only if the member was draining", async (row) => {
+  const [cause, scenario] = row;
+  for (const state of ["draining", "ready", "maint"]) {
+    const findings = await runCheck({ ...scenario, status: "failed", tags: { state } });
+    const report = formatProblems(findings);
+    expect(report).toContain(cause);
+    expect(report.includes("grace period")).toBe(state === "draining");
+  }
 });
 
 test("diagnoses an address change rather than a firewall when a failed member sends packets from a new address", async () => {
