@@ -8,7 +8,7 @@ import {
   getServerDegradation,
   receivesTraffic,
 } from "../../model/desired-state.js";
-import type { LiveServer } from "../../model/live-state.js";
+import { getAddressKey, type LiveServer } from "../../model/live-state.js";
 import type { LbMember, MembershipView } from "../../model/membership-view.js";
 import {
   compareBySeverity,
@@ -99,6 +99,8 @@ export class PoolJudge {
   readonly #upcoming: ServersByNode<ServerIdentity>;
   /** The live servers without a member, by IP address. */
   readonly #unowned: ReadonlyMap<string, readonly LiveServer[]>;
+  /** The servers that are in rotation for a member that is no longer at their address, by address. */
+  readonly #abandoned: ReadonlyMap<string, LiveServer>;
   /** The keys of the servers that have replaced a static server. */
   readonly #adopted: ReadonlySet<string>;
   readonly #hasPrimary: boolean;
@@ -114,6 +116,10 @@ export class PoolJudge {
     this.#live = groupByNode(pool.live);
     this.#upcoming = groupByNode(pool.upcoming);
     this.#unowned = groupBy(this.#live.get(undefined) ?? [], ({ ip }) => ip);
+    this.#abandoned = indexBy(
+      pool.live.filter((server) => this.#isAbandoned(server)),
+      getAddressKey,
+    );
     const rendered = inputs.effective.pools.find((it) => it.name === name)?.servers ?? [];
     this.#adopted = new Set(
       rendered.filter(({ inheritedLine }) => inheritedLine).map(getServerKey),
@@ -161,6 +167,14 @@ export class PoolJudge {
       state = "serving";
       judgement = { verdict: "pending", reason: "a static server still sends it requests" };
     }
+    const isServingItself = state === "serving";
+    // A proxy routes by address, so a member also gets the requests for its predecessor there.
+    const predecessor = selected && this.#findPredecessor(servers);
+    if (predecessor !== undefined) {
+      state = "serving";
+      if (judgement.verdict === "out" || judgement.verdict === "draining")
+        judgement = { verdict: "pending", reason: `still receives new requests as ${predecessor}` };
+    }
     const desired = current?.facts.desired;
     const isFailing = desired !== undefined && getServerDegradation(desired) === "failing";
     const isExpected =
@@ -174,7 +188,7 @@ export class PoolJudge {
       isMissing: isExpected && !isInService(judgement.verdict),
       isRemoved: servers.some(({ facts }) => facts.desired && facts.desired.admission !== "ready"),
       isUsable:
-        (state === "serving" || desired?.admission === "ready") &&
+        (isServingItself || desired?.admission === "ready") &&
         !isFailing &&
         judgement.verdict !== "down" &&
         judgement.verdict !== "standby",
@@ -191,6 +205,23 @@ export class PoolJudge {
       for (const server of index.get(node) ?? [])
         if (!addresses.some((known) => isSameAddress(known, server))) addresses.push(server);
     return addresses;
+  }
+
+  #isAbandoned(server: LiveServer): boolean {
+    const { node, state } = server;
+    if (node === undefined || state !== "ready") return false;
+    // A member that is still selected may have moved, or have crashed without being declared failed.
+    const isDesired = this.#desired.get(node)?.some((it) => isSameAddress(it, server)) === true;
+    return !isDesired || !this.pool.selection.has(node);
+  }
+
+  /** Returns the member whose abandoned server is at an address that one of `servers` now has. */
+  #findPredecessor(servers: readonly JudgedServer[]): string | undefined {
+    if (this.#abandoned.size === 0) return undefined;
+    return servers
+      .filter(({ facts }) => facts.desired !== undefined)
+      .map(({ identity }) => this.#abandoned.get(getAddressKey(identity))?.node)
+      .find((owner) => owner !== undefined);
   }
 
   #judgeServer(identity: ServerIdentity): JudgedServer {

@@ -1,4 +1,5 @@
 import { describe, expect, onTestFinished, test, vi } from "vitest";
+import type { LbMember } from "../../../../../src/lb/model/membership-view.js";
 import { PoolJudge } from "../../../../../src/lb/reconciler/reporting/pool-judge.js";
 import { sampleBalancer } from "../../../../support/lb/samples.js";
 import { createSyncedBalancer, VirtualBalancer } from "../../../../support/lb/virtual-balancer.js";
@@ -125,6 +126,60 @@ describe("the drain status", () => {
     const pools = sampleBalancer().pools.map((pool) => ({ ...pool, includeSelf }));
     const { balancer, status } = await createSyncedBalancer(["lb1", "web2"], { pools });
     expect([balancer.drainStatus("lb1").verdict, status.unserved]).toEqual([verdict, []]);
+  });
+});
+
+describe("a member at the address of a server that a paused balancer has not removed", () => {
+  async function replaceWeb2(predecessor: Partial<LbMember>) {
+    const harness = await createSyncedBalancer(["web1"]);
+    harness.setMember("web2", { gossipPort: 7946 });
+    await harness.host.advance(3_000);
+    harness.balancer.execute({ kind: "pause" });
+    harness.setMember("web2", predecessor);
+    harness.setMember("web3", { ip: "10.0.0.2", gossipPort: 7946 });
+    await harness.host.advance(100);
+    return harness;
+  }
+
+  test.for<[string, Partial<LbMember>]>([
+    ["has failed", { status: "failed" }],
+    ["has left", { status: "left" }],
+    ["has moved", { ip: "10.0.0.9" }],
+    ["is not declared failed yet", {}],
+  ])("is drained only after the pause, if its predecessor %s", async ([, predecessor]) => {
+    const harness = await replaceWeb2(predecessor);
+    const { balancer, host } = harness;
+    harness.setMember("web3", draining);
+    await host.advance(100);
+    expect(balancer.drainStatus("web3")).toMatchObject({
+      ...{ state: "serving", verdict: "pending" },
+      reason: "still receives new requests as web2",
+    });
+    balancer.execute({ kind: "resume" });
+    await host.advance(1_000);
+    expect(balancer.drainStatus("web3").state).toBe("out");
+  });
+
+  test("keeps a more specific reason, and does not count as usable", async () => {
+    const harness = await replaceWeb2({ status: "left" });
+    harness.setMember("web3", { tag: ["state", "starting"] });
+    await harness.host.advance(100);
+    expect(harness.balancer.drainStatus("web3")).toMatchObject({
+      state: "serving",
+      reason: "application is not passing its readiness checks",
+    });
+    const judgeMember = vi.spyOn(PoolJudge.prototype, "judgeMember");
+    onTestFinished(() => judgeMember.mockRestore());
+    harness.balancer.drainStatus("web3");
+    expect(judgeMember.mock.results[0]?.value.isUsable).toBe(false);
+  });
+
+  test("is out if its port differs", async () => {
+    const harness = await replaceWeb2({ status: "failed" });
+    harness.setMember("web3", { tag: ["port", "81"] });
+    harness.setMember("web3", draining);
+    await harness.host.advance(100);
+    expect(harness.balancer.drainStatus("web3").state).toBe("out");
   });
 });
 
