@@ -268,7 +268,7 @@ export class FakeProxy implements ProxyDriver {
   async closeConnections({ name }: LiveServer): Promise<CloseResult> {
     await this.#call("close");
     const worker = this.queuedWorkers.find(({ server }) => server.name === name);
-    const remedies = { requests: "wait", idleTimeouts: "the timeout" };
+    const remedies = { deadline: "the deadline", requests: "wait", idleTimeouts: "the timeout" };
     if (worker !== undefined)
       return endDrain([{ worker, server: worker.server }], "clients", remedies);
     const server = this.#servers.get(name);

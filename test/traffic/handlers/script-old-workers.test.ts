@@ -178,7 +178,7 @@ describe
     await remove();
     expect((await workers.observe()).servers).toMatchObject([{ inUse: 1 }]);
     expect((await workers.closeConnections(server, false)).failure).toMatch(
-      /^old \w+ worker \d+ is still connected/,
+      /^old \w+ worker \d+ is still connected.*long request, raise the drain timeout;.*leave handler/,
     );
     requests[0]?.end();
     expect(String(await once(client, "data"))).toContain("200 OK");

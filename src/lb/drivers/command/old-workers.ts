@@ -13,8 +13,14 @@ import {
   type LiveServer,
   type ProxyObservation,
 } from "../../model/live-state.js";
-import type { CloseResult } from "../proxy-driver.js";
-import { endDrain, idleTimeouts, type OldWorker, type WorkerServer } from "../shared/old-worker.js";
+import type { CloseResult, ProxyDriverDeps } from "../proxy-driver.js";
+import {
+  endDrain,
+  idleTimeouts,
+  type OldWorker,
+  poolDeadline,
+  type WorkerServer,
+} from "../shared/old-worker.js";
 import { addUsage, type ServerUsage } from "../shared/old-worker-tracker.js";
 import { selectCountedServers } from "../shared/removed-servers.js";
 import { openSocketWorkers } from "../shared/socket-workers.js";
@@ -84,9 +90,15 @@ const maxLoadTime: Millis = seconds(10);
 const maxRemovedServers = 10_000;
 
 const remedies = {
-  command:
-    "run the agent with CAP_NET_ADMIN and permission to inspect the proxy's processes and install ss (iproute2), or shorten the proxy's timeouts",
-  handlers: "close the connections in the leave handler, or shorten the proxy's timeouts",
+  command: {
+    deadline: poolDeadline,
+    requests:
+      "run the agent with CAP_NET_ADMIN, CAP_SYS_PTRACE and ss (iproute2), or shorten the proxy's timeouts",
+  },
+  handlers: {
+    deadline: "the drain timeout",
+    requests: "close it in the leave handler or shorten the proxy's timeouts",
+  },
 };
 
 /**
@@ -214,7 +226,7 @@ export class GenericOldWorkers {
     );
     const name = change.oldWorkers[0]?.name ?? "";
     const result = await endDrain(targets, hasFailed ? "connections" : "clients", {
-      requests: remedies[this.#proxy.kind],
+      ...remedies[this.#proxy.kind],
       idleTimeouts: isKnownProxy(name) ? idleTimeouts[name] : "the proxy's idle timeout",
     });
     // Until the proxy has had time to reload, it may open new connections.

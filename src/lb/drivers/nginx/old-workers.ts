@@ -1,7 +1,7 @@
 import type { BalancerConfig } from "../../config/config.js";
 import type { DesiredState } from "../../model/desired-state.js";
 import type { LiveServer } from "../../model/live-state.js";
-import { idleTimeouts } from "../shared/old-worker.js";
+import { idleTimeouts, poolDeadline } from "../shared/old-worker.js";
 import { describeMissingPools, OldWorkerTracker } from "../shared/old-worker-tracker.js";
 import { createMemberAssigner, selectCountedServers } from "../shared/removed-servers.js";
 import { type ClientRules, openSocketWorkers } from "../shared/socket-workers.js";
@@ -16,6 +16,7 @@ type ConfigTree = readonly Directive[];
 /** Tracks the servers that a reload has removed until no old worker can use them. */
 export class NginxOldWorkers {
   readonly tracker = new OldWorkerTracker({
+    deadline: poolDeadline,
     requests:
       "grant the agent CAP_NET_ADMIN and CAP_SYS_PTRACE and install ss (iproute2), or set worker_shutdown_timeout in nginx.conf",
     idleTimeouts: idleTimeouts.nginx,

@@ -95,11 +95,16 @@ interface Remainder extends CloseTarget {
 
 /** What the operator of a proxy can do about a drain that does not end cleanly. */
 export interface DrainRemedies {
-  /** How to end the requests that gossipd cannot close. */
+  /** The settings that give a long request more time. */
+  readonly deadline: string;
+  /** How to end the connections that gossipd cannot close. This would cut a long request too. */
   readonly requests: string;
   /** The settings that limit how long a client can stay connected without a request. */
   readonly idleTimeouts: string;
 }
+
+/** The {@link DrainRemedies.deadline} of a pool in `lb.json`, whose own limit takes precedence. */
+export const poolDeadline = 'the drain timeout (or "drain_limit", if set)';
 
 /** The {@link DrainRemedies.idleTimeouts} of the proxies that gossipd knows, by process name. */
 export const idleTimeouts = {
@@ -131,7 +136,8 @@ export async function endDrain(
   const failures = scope === "worker" ? remaining : remaining.filter(holdsRequest);
   // A known worker is reported first, because identifying any other process takes a search of /proc.
   const failed = failures.find(({ worker }) => worker.identifyHolder === undefined) ?? failures[0];
-  if (failed !== undefined) return { closed, failure: await explainFailure(failed, remedies) };
+  if (failed !== undefined)
+    return { closed, failure: await explainFailure(failed, selectRemedy(scope, remedies)) };
   const remedy = `set ${remedies.idleTimeouts} below the drain timeout`;
   return { closed, warning: `${describe(first)}; ${remedy}` };
 }
@@ -206,12 +212,19 @@ function holdsRequest({ server, activity, connections }: Remainder): boolean {
   return connections.length > 0 || activity?.hasQueuedRequest(server.pool) === true;
 }
 
-async function explainFailure(failed: Remainder, { requests }: DrainRemedies): Promise<string> {
+/** A long request, a stream and an idle connection look alike, but need opposite remedies. */
+function selectRemedy(scope: CloseScope, { deadline, requests }: DrainRemedies): string {
+  // A former primary is fenced at failover, whatever the deadline is.
+  if (scope === "worker") return requests;
+  return `for a long request, raise ${deadline}; for a stream or an idle connection, ${requests}`;
+}
+
+async function explainFailure(failed: Remainder, remedy: string): Promise<string> {
   const holder = await failed.worker.identifyHolder?.(failed.server).catch(ignoreOperatorError);
   const problem = describe(failed, holder?.label);
-  if (holder === undefined || isKnownProxy(holder.program ?? "")) return `${problem}; ${requests}`;
+  if (holder === undefined || isKnownProxy(holder.program ?? "")) return `${problem}; ${remedy}`;
   // The program could be a metrics scraper, but also a second proxy.
-  return `${problem}; if it is not a proxy, make it close idle connections or use another port; otherwise, ${requests}`;
+  return `${problem}; if it is not a proxy, make it close idle connections or use another port; otherwise, ${remedy}`;
 }
 
 function describe(

@@ -5,7 +5,12 @@ import { isStillRunning, type ProcessEntry } from "../../../../system/processes.
 import type { BalancerConfig } from "../../../config/config.js";
 import type { DesiredState } from "../../../model/desired-state.js";
 import { compareByPoolAndName, getPoolAddressKey } from "../../../model/live-state.js";
-import { idleTimeouts, type OldWorker, type WorkerServer } from "../../shared/old-worker.js";
+import {
+  idleTimeouts,
+  type OldWorker,
+  poolDeadline,
+  type WorkerServer,
+} from "../../shared/old-worker.js";
 import {
   OldWorkerTracker,
   type ServerUsage,
@@ -42,6 +47,7 @@ interface ServerSnapshot {
 /** Finds the old workers, and adds their connections to the servers that are out of rotation. */
 export class HaproxyOldWorkers {
   readonly tracker = new OldWorkerTracker({
+    deadline: poolDeadline,
     requests:
       'set "master_socket" and run gossipd as root on the same host, or limit the lifetime of old workers with "hard-stop-after"',
     idleTimeouts: idleTimeouts.haproxy,

@@ -177,7 +177,7 @@ describe("draining a server of a command balancer", () => {
 
   test.runIf(process.platform === "linux").for([
     ["prometheus", "if it is not a proxy, make it close idle connections or use another port"],
-    ["haproxy", "run the agent with CAP_NET_ADMIN"],
+    ["haproxy", 'for a long request, raise the drain timeout (or "drain_limit", if set)'],
   ])("names %s if it is connected at the deadline, and advises: %s", async ([program, remedy]) => {
     const { addAndRemove, driver } = createHarness();
     const { client, server } = await startConnection(undefined, program);

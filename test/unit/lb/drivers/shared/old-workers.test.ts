@@ -19,7 +19,11 @@ function createServer(number: number, pool = "web"): LiveServer {
 
 const [web1, web2] = [createServer(1), createServer(2)];
 
-const remedies = { requests: "grant privileges", idleTimeouts: "the idle timeout" };
+const remedies = {
+  deadline: "the deadline",
+  requests: "grant privileges",
+  idleTimeouts: "the idle timeout",
+};
 
 /** Returns a worker that cannot be closed or stopped. Without `activity`, it cannot be inspected. */
 function createWorker(id: string, activity?: Partial<WorkerActivity>, isServing = false) {
@@ -121,7 +125,10 @@ describe("the deadline of a drain, if nothing can be closed", () => {
     const worker = createWorker("7", activity);
     const expected = {
       warning: /worker 7.*; set the idle timeout below/,
-      failure: /worker 7.*; grant privileges/,
+      failure:
+        scope === "worker"
+          ? /worker 7[^;]*; grant privileges$/
+          : /worker 7.*; for a long request, raise the deadline; for a stream or an idle connection, grant privileges$/,
     };
     expect(await endDrain([{ worker, server: web1 }], scope, remedies)).toEqual({
       closed: 0,
