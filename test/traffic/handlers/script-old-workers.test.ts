@@ -16,6 +16,7 @@ import { freshIp } from "../../support/harness/loopback.js";
 import { ManagedProcess } from "../../support/harness/managed-process.js";
 import { eventually } from "../../support/harness/waiting.js";
 import { createOrigin } from "../../support/lb/origin.js";
+import { RecordedLog } from "../../support/recorded-log.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import { tempDir } from "../../support/temp-dir.js";
 
@@ -67,7 +68,8 @@ async function startProxy(kind: keyof typeof proxies) {
   };
   const clock = { now: 0 };
   const [balancer] = addHandlerPool(undefined, "role=web", "").balancers;
-  const workers = new GenericOldWorkers(balancer, balancer.proxy, () => clock.now);
+  const log = new RecordedLog();
+  const workers = new GenericOldWorkers(balancer, balancer.proxy, { log, now: () => clock.now });
   const server = toLiveServer({
     pool: "web",
     node: "web1",
@@ -92,7 +94,7 @@ async function startProxy(kind: keyof typeof proxies) {
   };
   const waitUntilDrained = () =>
     expect.poll(() => workers.observe()).toEqual({ servers: [], oldWorkers: 0 });
-  return { clock, connectClient, reload, remove, requests, server, waitUntilDrained, workers };
+  return { clock, connectClient, log, reload, remove, requests, server, waitUntilDrained, workers };
 }
 
 describe
@@ -113,6 +115,17 @@ describe
     clock.now = 3_000;
     await waitUntilDrained();
   });
+
+  test.for([true, false])(
+    "count as visible in an idle proxy (reloaded: %s)",
+    async (isReloaded) => {
+      const { clock, log, reload, remove, waitUntilDrained } = await startProxy(kind);
+      await remove(isReloaded ? reload : async () => {});
+      clock.now = 3_000;
+      await waitUntilDrained();
+      expect(log.lines).toEqual([]);
+    },
+  );
 
   test("do not fail the drain if the script starts none", async () => {
     const { clock, connectClient, remove, server, workers } = await startProxy(kind);

@@ -55,7 +55,7 @@ export function createGenericProxyDriver(
   const readLastLoad = (): LastLoad =>
     storedLoad.parse(stateStore.read(lastLoadKey)) ?? { version: "", servers: [] };
   const blockLines = new CommandBlockLines(config, command);
-  const drains = new GenericOldWorkers(config, command, deps.now);
+  const drains = new GenericOldWorkers(config, command, deps);
   const removed = storedServers.parse(stateStore.read(removedKey)) ?? [];
   drains.recordChange(removed, readLastLoad().servers);
   /**

@@ -31,6 +31,7 @@ import {
   type ProcessFilter,
 } from "./connected-processes.js";
 import { ProcessTable } from "./process-table.js";
+import { ProxyVisibility } from "./proxy-visibility.js";
 import { createLocalProbe, findReloadEvidence, type Process } from "./reload-evidence.js";
 
 type GenericProxy = GenericProxyConfig | HandlerProxyConfig;
@@ -101,6 +102,11 @@ const remedies = {
   },
 };
 
+const remoteProxyRemedies = {
+  command: 'if the proxy runs elsewhere, set "linger" above the duration of its longest request',
+  handlers: "if the proxy runs elsewhere, make the leave handler wait for its requests",
+};
+
 /**
  * Tracks the servers that a `command` balancer or the handler pool has removed from a proxy that
  * cannot be queried.
@@ -114,6 +120,7 @@ export class GenericOldWorkers {
   readonly #proxy: GenericProxy;
   readonly #now: () => Instant;
   readonly #isProxy: ProcessFilter | undefined;
+  readonly #visibility: ProxyVisibility;
   readonly #connectedProcesses = openConnectedProcesses();
   #removed = new Map<MonitoredServer, Removal>();
   #latest: Change | undefined;
@@ -125,11 +132,17 @@ export class GenericOldWorkers {
   readonly #budget = new TokenBucket(1, inspectionPeriod, inspectionBurst);
   #lastInspectionTime: Millis = 0;
 
-  constructor(config: BalancerConfig, proxy: GenericProxy, now: () => Instant) {
+  constructor(
+    config: BalancerConfig,
+    proxy: GenericProxy,
+    { log, now }: Pick<ProxyDriverDeps, "log" | "now">,
+  ) {
     this.#config = config;
     this.#proxy = proxy;
     this.#now = now;
     this.#isProxy = proxy.kind === "command" ? createProxyFilter(config.file, proxy) : undefined;
+    const fields = { balancer: config.name, remedy: remoteProxyRemedies[proxy.kind] };
+    this.#visibility = new ProxyVisibility(log, fields, this.#isProxy);
   }
 
   /** The removed servers that are being tracked. */
@@ -233,7 +246,9 @@ export class GenericOldWorkers {
     const mayBeReloading = change.loadedAt === undefined && this.#isWithin(change, reloadDelay);
     if (result.failure !== undefined || (mayBeReloading && !hasFailed)) return result;
     this.#removed.delete(known);
-    if (hasFailed || !change.isLoading) return result;
+    if (hasFailed) return result;
+    await this.#visibility.recordDrainEnd();
+    if (!change.isLoading) return result;
     return {
       ...result,
       warning: "the proxy is still loading its configuration; raise the drain timeout",
@@ -271,12 +286,14 @@ export class GenericOldWorkers {
         if (removal.use === undefined) this.#removed.delete(server);
       }
     }
+    if (removed.some(([, { use }]) => use === undefined)) await this.#visibility.recordDrainEnd();
   }
 
   #recordUse(removal: Removal, used: ServerUsage | undefined): void {
     const hasOldWorkers = removal.change.oldWorkers.length > 0;
     const inUse = used?.connections.size ?? 0;
     removal.wasSeen ||= inUse > 0;
+    if (removal.wasSeen) this.#visibility.recordEvidence();
     // A system without a socket table must not make every drain last until its deadline.
     const isUnknown = used?.isUnknown === true && (removal.wasSeen || hasOldWorkers);
     const isSettling = this.#isSettling(removal);
@@ -298,6 +315,7 @@ export class GenericOldWorkers {
       const { start } = change;
       if (start === undefined) continue;
       const evidence = await findReloadEvidence(processes, start.pids, probe);
+      if (evidence.kind !== "none") this.#visibility.recordEvidence();
       change.isLoading = evidence.kind === "loading" && this.#now() < change.endedAt + maxLoadTime;
       if (evidence.kind === "reloaded") {
         start.hasReloaded = true;

@@ -107,13 +107,13 @@ export class HandlerPoolProxy {
     config: BalancerConfig,
     proxy: HandlerProxyConfig,
     handlers: PoolHandlers,
-    { now, stateStore }: ProxyDriverDeps,
+    deps: ProxyDriverDeps,
   ) {
     this.#config = config;
     this.#pool = config.pools[0] as PoolConfig;
     this.#handlers = handlers;
-    this.#store = stateStore;
-    this.#oldWorkers = new GenericOldWorkers(config, proxy, now);
+    this.#store = deps.stateStore;
+    this.#oldWorkers = new GenericOldWorkers(config, proxy, deps);
   }
 
   /** Undefined until there is a target. */

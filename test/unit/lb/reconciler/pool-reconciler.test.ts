@@ -27,6 +27,7 @@ function startPool(selector = "role", saved?: readonly object[]) {
     async flush() {},
   };
   const proxy = new HandlerPoolProxy(config, config.proxy, handlers as PoolHandlers, {
+    log: host.log,
     now: () => host.now(),
     stateStore,
   });

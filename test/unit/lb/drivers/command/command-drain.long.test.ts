@@ -54,10 +54,11 @@ function createHarness() {
     await driver.reload(createState([server]), "with");
     await driver.reload(createState([]), "without");
   };
-  const workers = new GenericOldWorkers(config, command, deps.now);
+  const workers = new GenericOldWorkers(config, command, deps);
   return {
     clock,
     file: config.file,
+    log: deps.log,
     workers,
     driver,
     open,
@@ -236,6 +237,65 @@ describe("draining a server of a command balancer", () => {
       expect((await driver.observe()).servers).toEqual([]);
     },
   );
+});
+
+describe.runIf(process.platform === "linux")("a proxy that the agent cannot see", () => {
+  const notice = {
+    level: "info",
+    message: expect.stringContaining("cannot see the requests"),
+    fields: { remedy: expect.stringContaining('"linger"') },
+  };
+
+  test("is reported once, when the first drain ends on the fixed wait", async () => {
+    const { addAndRemove, clock, driver, log } = createHarness();
+    for (const reported of [[], [notice]]) {
+      await addAndRemove(createServerEntry("web1"));
+      await driver.observe();
+      expect(log.lines).toMatchObject(reported);
+      clock.now += 60_000;
+      expect((await driver.observe()).servers).toEqual([]);
+      expect(log.lines).toMatchObject([notice]);
+    }
+  });
+
+  test.for([
+    { hasFailed: false, reported: [notice] },
+    { hasFailed: true, reported: [] },
+  ])("is reported at a deadline unless the server has failed ($hasFailed)", async (row) => {
+    const { clock, log, workers } = createHarness();
+    const server = toLiveServer({ ...createServerEntry("web1"), pool: "web" });
+    workers.recordChange([server], []);
+    clock.now = 1_000;
+    await workers.closeConnections(server, row.hasFailed);
+    expect(log.lines).toMatchObject(row.reported);
+  });
+
+  test("is not reported if an earlier drain has seen a connection", async () => {
+    const { addAndRemove, clock, driver, log } = createHarness();
+    const { client, server } = await startConnection();
+    await addAndRemove(server);
+    await driver.observe();
+    client.kill();
+    await once(client, "exit");
+    await addAndRemove(createServerEntry("web2"));
+    clock.now = 60_000;
+    expect((await driver.observe()).servers).toEqual([]);
+    expect(log.lines).toEqual([]);
+  });
+
+  test.for([
+    { script: 'net.createServer().listen(0, "127.0.0.1", () => console.log())', reported: [] },
+    { script: "console.log(); setInterval(() => {}, 1_000)", reported: [notice] },
+  ])("is reported unless a local process with its file listens: $script", async (row) => {
+    const { addAndRemove, clock, driver, file, log } = createHarness();
+    const local = spawn(process.execPath, ["-e", row.script, file]);
+    onTestFinished(() => void local.kill());
+    await once(local.stdout, "data");
+    await addAndRemove(createServerEntry("web1"));
+    clock.now = 60_000;
+    await driver.observe();
+    expect(log.lines).toMatchObject(row.reported);
+  });
 });
 
 describe("hand-written lines of a command balancer", () => {

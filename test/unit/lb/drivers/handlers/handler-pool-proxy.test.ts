@@ -5,6 +5,7 @@ import { randomIntBelow, SeededRandom } from "../../../../../src/base/random.js"
 import { addHandlerPool } from "../../../../../src/lb/config/handler-pool-config.js";
 import { HandlerPoolProxy } from "../../../../../src/lb/drivers/handlers/handler-pool-proxy.js";
 import { createMemoryStore } from "../../../../support/lb/samples.js";
+import { RecordedLog } from "../../../../support/recorded-log.js";
 import { seeds } from "../../../../support/seeds.js";
 
 /** Lets a leave script remove the only server and exit with work left in the background. */
@@ -24,7 +25,11 @@ function removeInBackground() {
   };
   const stateStore = { read() {}, write() {} };
   const now = () => clock.now;
-  const proxy = new HandlerPoolProxy(config, config.proxy, handlers, { now, stateStore });
+  const proxy = new HandlerPoolProxy(config, config.proxy, handlers, {
+    log: new RecordedLog(),
+    now,
+    stateStore,
+  });
   proxy.attach({
     isPaused: () => false,
     isDraining: () => true,
@@ -70,7 +75,7 @@ test.for(seeds(2))(
       listRejections: () => [],
       readProgress: () => ({ servers }),
     };
-    const deps = { now: () => 0, stateStore: createMemoryStore() };
+    const deps = { log: new RecordedLog(), now: () => 0, stateStore: createMemoryStore() };
     const open = () => {
       const proxy = new HandlerPoolProxy(config, config.proxy, handlers, deps);
       // The servers of the first target differ from later ones until their joins have run.
@@ -122,7 +127,7 @@ test("restores which scripts have rejected a saved server", async () => {
     readProgress: () => ({ servers }),
     listRejections: ({ node }) => (node === "web2" ? ["script"] : []),
   };
-  const deps = { now: () => 0, stateStore: createMemoryStore() };
+  const deps = { log: new RecordedLog(), now: () => 0, stateStore: createMemoryStore() };
   const proxy = new HandlerPoolProxy(config, config.proxy, handlers, deps);
   proxy.setTarget({ pools: [] });
   await proxy.observe();
