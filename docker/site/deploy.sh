@@ -112,8 +112,10 @@ roll_back() {
   stop_containers "$new"
   for id in $new; do
     remove_container "$id"
-    printf '\nRemoved the new container %s. The end of %s:\n%s\n' "$id" "$log" "$(tail -n 20 "$log")" >&2
+    echo "Removed the new container $id. Log: $log" >&2
   done
+  # The end of the last log, without the agent's routine lines, usually shows the cause.
+  [ -z "$new" ] || awk '/reason/ || !/\[INFO\]|"level":"info"|^==>/' "$log" | tail -n 25 >&2
   fail "nothing was deployed: $failure"
 }
 

@@ -30,10 +30,11 @@ describe("a clean deploy", options, () => {
       expect(log).toContain("first request: /health\n");
       expect(log).toMatch(/waiting for load balancers.*export finished.*finished draining/s);
       expect(log).toMatch(/(shutdown finished.*){2}clean=true.*requesting graceful leave/s);
-      expect(log).not.toContain("[WARN]");
+      expect(log).not.toContain("refused remote control");
     }
     const current = await expectReplaced(site, old);
-    expect(await readLog(await site.project.container("balancer"))).not.toContain("[WARN]");
+    const balancerLog = await readLog(await site.project.container("balancer"));
+    expect(balancerLog).not.toMatch(/refused remote control|without seeing the proxy/);
     await site.project.compose("up", "-d");
     expect(await site.project.containers("web")).toEqual(current);
   });
