@@ -4,7 +4,7 @@ import { type Arrival, type ChangeDelivery, isNonEmpty } from "../delivery.js";
 import { type Handler, type HandlerGroup, isStateHandler } from "../handler.js";
 import type { ChangeQueue } from "./change-queue.js";
 import { type ConflictFinder, indexDepartures } from "./departure-index.js";
-import { cancelUpdateRepeats } from "./repeats.js";
+import { cancelUpdateRepeats, listOwedReloads } from "./repeats.js";
 
 /** One change on its way into the queue of a group. */
 interface Addition {
@@ -54,6 +54,7 @@ export class ChangeMerger {
     if (!isNonEmpty(handlers)) return;
     const { group, followsPool: isPool } = handlers[0];
     let findConflicts: ConflictFinder | undefined;
+    let owedReloads: ReadonlySet<ChangeDelivery> | undefined;
     for (const change of changes) {
       const takers = handlers.filter((handler) => handler.takes(change));
       const pending = this.#listPending(group, change.key);
@@ -64,7 +65,8 @@ export class ChangeMerger {
           break;
         case "join":
           findConflicts ??= this.#indexDeparturesAndFollowers(group);
-          this.#addJoin(addition, findConflicts(change));
+          owedReloads ??= listOwedReloads(this.#queue, group);
+          this.#addJoin(addition, findConflicts(change), owedReloads);
           break;
         case "update":
           this.#addUpdate(addition);
@@ -142,9 +144,21 @@ export class ChangeMerger {
   }
 
   /** `conflicts` are the departures that have the name or the address of the joining member. */
-  #addJoin(addition: Addition, conflicts: readonly ChangeDelivery[]): void {
+  #addJoin(
+    addition: Addition,
+    conflicts: readonly ChangeDelivery[],
+    owedReloads: ReadonlySet<ChangeDelivery>,
+  ): void {
     const { arrival, change, handlers, isPool, pending, takers } = addition;
-    const revoked = this.#revokeDeparture(addition);
+    // This join cancels the repeats of the conflicts. If one is the only reload after another server's
+    // join, the group must get this join too, so that the reload handler runs after the group again.
+    const cancelsReload = conflicts.some((departure) => owedReloads.has(departure));
+    const revoked = cancelsReload ? undefined : this.#revokeDeparture(addition);
+
+    // Repeating one of these departures would remove the new member.
+    for (const departure of conflicts) departure.markSuperseded();
+    this.#supersede(conflicts.filter(({ purpose }) => purpose === "repeat"));
+
     // The scripts have added the server and never saw it leave, so only its tags can be news.
     if (revoked !== undefined && revoked.inheritance === undefined) {
       const before = revoked.member;
@@ -152,10 +166,6 @@ export class ChangeMerger {
       if (!tagsEqual(before.tags, change.member.tags)) this.add(handlers, [update], arrival);
       return;
     }
-
-    // Repeating one of these departures would remove the new member.
-    for (const departure of conflicts) departure.markSuperseded();
-    this.#supersede(conflicts.filter(({ purpose }) => purpose === "repeat"));
 
     const scripts = takers.map(({ script }) => script);
     this.#supersede(

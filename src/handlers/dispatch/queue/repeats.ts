@@ -40,6 +40,12 @@ export function followInPlaceOfJoin(
   }
 }
 
+/** Returns the departures that are to be repeated in place of the joins that a group has pending. */
+export function listOwedReloads(queue: ChangeQueue, group: string): ReadonlySet<ChangeDelivery> {
+  const joins = queue.listForGroup(group).filter(({ type }) => type === "join");
+  return new Set(joins.flatMap(({ followers }) => followers));
+}
+
 /** Called when a group gets a member's departure, after which an update would restore the member. */
 export function cancelUpdateRepeats(queue: ChangeQueue, group: string, key: string): void {
   for (const delivery of [...queue.listForMember(key), ...queue.listLastRuns()]) {

@@ -45,8 +45,26 @@ const commonActions = [
 /** The odd values keep the actions from coinciding with the end of a script or of a backoff. */
 const pauses = fc.constantFrom(1, 1, 53, 407, 701, 1_503, 2_507, 6_001, 12_007, 40_003);
 
+const shortPauses = fc.constantFrom(701, 1_503, 2_507, 4_003, 6_001);
+
+/** Drains each of the first `count` servers and makes it ready again, seconds apart. */
+function rollingRestartsOf(count: number): fc.Arbitrary<History> {
+  const steps = Array.from({ length: count }, (_, index) => [
+    fc.tuple(fc.constant<Action>({ kind: "drain", index }), shortPauses),
+    fc.tuple(fc.constant<Action>({ kind: "undrain", index: 0 }), shortPauses),
+  ]);
+  return fc.tuple(...steps.flat());
+}
+
+export const rollingRestarts = fc.oneof(rollingRestartsOf(2), rollingRestartsOf(3));
+
 function historiesOf(actions: typeof commonActions): fc.Arbitrary<History> {
-  return fc.array(fc.tuple(fc.oneof(...actions), pauses), { maxLength: 24, size: "max" });
+  const singleStep = fc.tuple(fc.tuple(fc.oneof(...actions), pauses));
+  const steps = fc.oneof(
+    { weight: 30, arbitrary: singleStep },
+    { weight: 1, arbitrary: rollingRestarts },
+  );
+  return fc.array(steps, { maxLength: 22, size: "max" }).map((parts) => parts.flat());
 }
 
 export const histories = historiesOf(commonActions);

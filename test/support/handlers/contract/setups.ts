@@ -23,9 +23,13 @@ const writers = {
 
 export const writerScripts: readonly string[] = ["add", "remove", "update"];
 
+/** Takes longer than any change waits for it. */
+const sluggishNotifier = `${changes}=sluggish-notifier`;
+
 /** Handlers for member events that do not touch the proxy. */
 const neighbours = [
   `${changes}=slow-notifier`,
+  sluggishNotifier,
   "*=hung-notifier",
   `${changes}=failing-notifier`,
   "member-join=failing-join-notifier",
@@ -110,6 +114,28 @@ export const serfSetups: fc.Arbitrary<Setup> = fc
   .map(({ after, messages, replacer, ...setup }) => ({
     ...setup,
     after: [...after, ...replacer, ...messages],
+  }));
+
+/** A small pool whose first handler is overtaken: a notifier, or the writer before a separate reload. */
+export const slowFirstHandlerSetups: fc.Arbitrary<Setup> = fc
+  .record({
+    servers: fc.constantFrom(2, 2, 3),
+    writer: fc.constantFrom("pool-servers", "editing-script", "editing-pair", "appending-pair"),
+    slowHandler: fc.constantFrom(
+      { before: [sluggishNotifier], takes: 10, reload: "inline" },
+      { before: [sluggishNotifier], takes: 1_000, reload: "inline" },
+      { before: [], takes: 3_000, reload: "separate" },
+      { before: [], takes: 8_000, reload: "separate" },
+    ),
+  })
+  .map(({ slowHandler, ...setup }) => ({
+    ...setup,
+    ...slowHandler,
+    hasPool: true,
+    fault: "none",
+    retries: false,
+    isProxyLocal: true,
+    after: [],
   }));
 
 /** Returns the values of `-event-handler`. */

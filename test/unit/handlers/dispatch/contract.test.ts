@@ -3,7 +3,11 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { minutes } from "../../../../src/base/units.js";
 import { checkEvents } from "../../../support/handlers/contract/event-checks.js";
-import { histories, wholeListHistories } from "../../../support/handlers/contract/histories.js";
+import {
+  histories,
+  rollingRestarts,
+  wholeListHistories,
+} from "../../../support/handlers/contract/histories.js";
 import { limitations } from "../../../support/handlers/contract/limitations.js";
 import {
   checkBackoffLists,
@@ -15,7 +19,11 @@ import {
   checkStateHandler,
   checkTags,
 } from "../../../support/handlers/contract/proxy-checks.js";
-import { serfSetups, wholeListSetups } from "../../../support/handlers/contract/setups.js";
+import {
+  serfSetups,
+  slowFirstHandlerSetups,
+  wholeListSetups,
+} from "../../../support/handlers/contract/setups.js";
 import { World } from "../../../support/handlers/contract/world.js";
 import { sampleSize } from "../../../support/seeds.js";
 
@@ -142,6 +150,27 @@ test("scripts for Serf get their events in order, and end with the right list un
     `Final lists of ${numRuns} histories: ${summarize(excused)}\n${rows.join("\n")}\n`,
   );
   expect(excused.length).toBeLessThan(numRuns / 3);
+});
+
+// The histories above rarely combine these two, and here no limitation is an excuse.
+test("a rolling restart behind a slow first handler ends with every server in the proxy", {
+  timeout: 0,
+}, async () => {
+  const property = fc.asyncProperty(
+    slowFirstHandlerSetups,
+    rollingRestarts,
+    async (setup, history) => {
+      const world = new World(setup);
+      await world.play(history);
+      await world.settle(minutes(10));
+      expectNoViolation(world, [
+        ...checkEvents(world),
+        ...checkProxy(world),
+        ...checkPoolIsApplied(world),
+      ]);
+    },
+  );
+  await fc.assert(property, { numRuns: getHistoryCount(200) });
 });
 
 test.for(limitations)("the manual lists the limitation $quote", ({ quote }) => {

@@ -148,6 +148,53 @@ test("a departure is not repeated in place of a join whose server has left too",
   expect(await site.deliver([], 60_000)).toEqual(["reload member-leave b"]);
 });
 
+describe.for(["slow member-leave a", "slow member-join a"])(
+  "if a departure has taken a join along during %s, and its server returns",
+  (slowRun) => {
+    /** Restarts `a` and then `b`, and returns the runs from the return of `b` on. */
+    async function restartBoth() {
+      const [a, b] = [poolServer("a"), poolServer("b")];
+      const site = await createPool(["slow", "next"], [a, b]);
+      site.script = (line) => ({ takes: line === slowRun ? 9_000 : 0 });
+      await site.deliver([b], 2_500);
+      await site.deliver([a, b], 2_000);
+      expect(await site.deliver([a], 2_500)).toEqual(["next member-join a", "next member-leave b"]);
+      return site.deliver([a, b], 60_000);
+    }
+
+    test("the departure is not repeated", async () => {
+      expect(await restartBoth()).not.toContain("next member-leave b");
+    });
+
+    test("the next handler still runs after the slow one's last run", async () => {
+      expect((await restartBoth()).slice(-2)).toEqual(["slow member-join b", "next member-join b"]);
+    });
+  },
+);
+
+/**
+ * Lets `keep` overtake `slow` with an update to version 1, reloads the handlers, and sends events with
+ * version 2. Returns the versions that `keep` gets after the run of `slow`.
+ */
+async function listRepeatedVersions(handlers, reloaded, ...kinds) {
+  const event = (kind, version) =>
+    memberEvent(`member-${kind}`, createMember("x", { tags: { version } }));
+  const site = new VirtualHub(handlers);
+  const versions = [];
+  site.script = (_line, script, { members }) => {
+    if (script === "keep") versions.push(members[0].tags.get("version"));
+    return { takes: script === "slow" ? 40_000 : 0 };
+  };
+  await site.send(event("update", "1"));
+  await site.advance(12_000);
+  site.setHandlers(reloaded);
+  await site.send(...kinds.map((kind) => event(kind, "2")));
+  await site.advance(20_000);
+  expect(versions.splice(0)).toEqual(["1", "2"]);
+  await site.advance(60_000);
+  return [...new Set(versions)];
+}
+
 describe.for([
   { reload: "removes", handlers: ["keep"] },
   { reload: "edits", handlers: ["edited", "keep"] },
@@ -177,22 +224,7 @@ describe.for([
   });
 
   test("an update is repeated with the newest tags", async () => {
-    const update = (version) =>
-      memberEvent("member-update", createMember("x", { tags: { version } }));
-    const site = new VirtualHub(["slow", "keep"]);
-    const versions = [];
-    site.script = (_line, script, { members }) => {
-      if (script === "keep") versions.push(members[0].tags.get("version"));
-      return { takes: script === "slow" ? 40_000 : 0 };
-    };
-    await site.send(update("1"));
-    await site.advance(12_000);
-    site.setHandlers(handlers);
-    await site.send(update("2"));
-    await site.advance(20_000);
-    expect(versions.splice(0)).toEqual(["1", "2"]);
-    await site.advance(60_000);
-    expect([...new Set(versions)]).toEqual(["2"]);
+    expect(await listRepeatedVersions(["slow", "keep"], handlers, "update")).toEqual(["2"]);
   });
 });
 
