@@ -59,6 +59,7 @@ export class ChangeMerger {
       const takers = handlers.filter((handler) => handler.takes(change));
       const pending = this.#listPending(group, change.key);
       const addition = { change, arrival, handlers, takers, isPool, pending };
+      if (change.type !== "departure") this.#refreshLastRuns(change);
       switch (change.type) {
         case "departure":
           this.#addDeparture(addition);
@@ -93,6 +94,13 @@ export class ChangeMerger {
     for (const later of this.#listPending(handler.group, key)) {
       if (later.type !== "update") continue;
       if (isFirstJoinScript || later.handler.script === handler.script) later.rebase(change.member);
+    }
+  }
+
+  /** A removed handler gets no newer change. Its last run still needs the repeats, with the new tags. */
+  #refreshLastRuns({ key, member }: Change): void {
+    for (const older of this.#queue.listLastRuns()) {
+      if (older.type === "update" && older.key === key) older.absorbUpdate(member);
     }
   }
 
@@ -197,11 +205,6 @@ export class ChangeMerger {
       ({ standing, type }) => type === "join" && standing !== "superseded",
     );
     for (const join of joins) join.absorbUpdate(change.member);
-
-    // A removed handler gets no newer update. Its last run still needs the repeats, with the new tags.
-    for (const older of this.#queue.listLastRuns()) {
-      if (older.type === "update" && older.key === change.key) older.absorbUpdate(change.member);
-    }
 
     for (const handler of takers) {
       const updates = this.#queue.listForMember(change.key).filter(({ type }) => type === "update");

@@ -240,6 +240,11 @@ describe("the last run of a removed handler that was overtaken", () => {
     ]);
   });
 
+  test("has its update repeated with the tags of a later join", async () => {
+    const keep = "member-join,member-update=keep";
+    expect(await listRepeatedVersions(["slow", keep], [keep], "leave", "join")).toEqual(["2"]);
+  });
+
   test("does not keep a pool's departure pending", async () => {
     const [a, b] = [poolServer("a"), poolServer("b")];
     const site = await createPool(["slow", "keep"], [a, b]);
