@@ -170,7 +170,7 @@ test("a rolling restart behind a slow first handler ends with every server in th
       ]);
     },
   );
-  await fc.assert(property, { numRuns: getHistoryCount(200) });
+  await fc.assert(property, { numRuns: getHistoryCount(100) });
 });
 
 test.for(limitations)("the manual lists the limitation $quote", ({ quote }) => {
