@@ -203,12 +203,12 @@ async function warnAboutArguments(
   const readsAgentConfig = command.options.some(({ flag }) => flag === "config-file");
   const isInteractive = terminal.stderrColumns !== undefined;
   if (positionals.length === 0 || !(isInteractive || readsAgentConfig)) return;
-  const { formatArgumentWarnings } = await import("./argument-warnings.js");
+  const { formatArgumentWarnings } = await import("./hints/argument-hints.js");
   terminal.err(formatArgumentWarnings(command, positionals));
 }
 
 async function warnAboutPastedDash(name: string, terminal: Terminal): Promise<void> {
-  const { formatPastedDashWarning } = await import("./pasted-dashes.js");
+  const { formatPastedDashWarning } = await import("./hints/pasted-dashes.js");
   terminal.err(formatPastedDashWarning(name));
 }
 

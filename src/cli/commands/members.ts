@@ -1,7 +1,7 @@
 import type { MemberFilter } from "../../rpc/api.js";
 import { parseTagPairs, UsageError } from "../argv.js";
 import { type CliCommand, defineFlags, type ParsedArgs, type Terminal } from "../command.js";
-import { listFilterHints } from "../members/filter-hints.js";
+import { listFilterHints } from "../hints/filter-hints.js";
 import { fetchMemberListing, formatMembersJson, formatMembersText } from "../members/list.js";
 import { commonOutputFormats, validateOutputFormat } from "../output.js";
 import { defineFlagsWithRpc, withAgentConnection } from "../rpc-options.js";

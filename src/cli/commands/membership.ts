@@ -5,8 +5,8 @@ import { type Millis, seconds } from "../../base/units.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { parseTagPairs, UsageError } from "../argv.js";
 import type { CliCommand } from "../command.js";
+import { isPastedFlag } from "../hints/pasted-dashes.js";
 import { escapeControlCharacters } from "../output.js";
-import { isPastedFlag } from "../pasted-dashes.js";
 import { callAgent, defineFlagsWithRpc, rpcFlags } from "../rpc-options.js";
 import { fetchNodeName } from "../rpc-requests.js";
 

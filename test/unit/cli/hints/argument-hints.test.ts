@@ -1,12 +1,15 @@
 import { chmodSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { formatArgumentWarnings } from "../../../src/cli/argument-warnings.js";
-import { flattenCommandTree, loadCommandTree } from "../../../src/cli/completion/command-tree.js";
-import { commandRegistry } from "../../../src/cli/registry.js";
-import { runAtTerminal, runCliCommand } from "../../support/cli/run-command.js";
-import { TestRpcServer } from "../../support/rpc/test-server.js";
-import { tempDir } from "../../support/temp-dir.js";
+import {
+  flattenCommandTree,
+  loadCommandTree,
+} from "../../../../src/cli/completion/command-tree.js";
+import { formatArgumentWarnings } from "../../../../src/cli/hints/argument-hints.js";
+import { commandRegistry } from "../../../../src/cli/registry.js";
+import { runAtTerminal, runCliCommand } from "../../../support/cli/run-command.js";
+import { TestRpcServer } from "../../../support/rpc/test-server.js";
+import { tempDir } from "../../../support/temp-dir.js";
 
 const commands = flattenCommandTree(await loadCommandTree(commandRegistry)).map(
   ({ command }) => command,

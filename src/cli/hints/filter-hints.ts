@@ -1,7 +1,7 @@
 import { memberStatuses } from "../../base/cluster/member.js";
 import type { ParsedArgs } from "../command.js";
 import { escapeControlCharacters } from "../output.js";
-import { isPastedFlag } from "../pasted-dashes.js";
+import { isPastedFlag } from "./pasted-dashes.js";
 
 /** Matches text without the operators of a regular expression, which can match only itself. */
 const literalPattern = /^[\w ,-]+$/;
