@@ -21,7 +21,7 @@ import { Agent } from "./agent.js";
 import { getBanner } from "./banner.js";
 import type { SupervisedApp } from "./component.js";
 import type { SupervisedAppFactory } from "./components/supervised-app.js";
-import { type AgentConfig, type ConfigInputs, loadConfig } from "./config/config.js";
+import { type AgentConfig, loadConfig } from "./config/config.js";
 import type { Settings } from "./config/settings.js";
 import type { AgentContext } from "./context.js";
 import { loadInitialTagsAndKeyring } from "./disk/agent-files.js";
@@ -38,6 +38,7 @@ import { getLogSeverity, parseLogLevel } from "./log/log-levels.js";
 import type { LogRouter } from "./log/log-router.js";
 import type { SyslogWriter } from "./log/syslog.js";
 import { formatErrorList } from "./net/seeds/join-targets.js";
+import type { HintedConfigInputs } from "./preflight/config-check.js";
 import { checkHandlersInBackground } from "./preflight/handler-checks.js";
 import { describeLowMemoryLimit } from "./preflight/memory-limit.js";
 import { resolveStartupConfig } from "./preflight/startup-config.js";
@@ -70,7 +71,7 @@ const keyringConflictHint =
  * known, so these listeners also receive the signals that the launcher has caught.
  */
 export async function runAgent(
-  inputs: ConfigInputs,
+  inputs: HintedConfigInputs,
   terminal: AgentTerminal,
   createApp?: SupervisedAppFactory,
 ): Promise<number> {
@@ -95,7 +96,7 @@ class AgentRunner implements SignalTarget {
   stopSignal: NodeJS.Signals | undefined;
   hasBegunStart = false;
   isExiting = false;
-  readonly #inputs: ConfigInputs;
+  readonly #inputs: HintedConfigInputs;
   readonly #terminal: AgentTerminal;
   /** Prints a warning directly instead of logging it, so that no log level can hide it. */
   readonly #warn: WarningCallback = (warning) => this.output.status("warn", warning);
@@ -105,7 +106,7 @@ class AgentRunner implements SignalTarget {
   #isUp = false;
   #syslog: SyslogWriter | undefined;
 
-  constructor(inputs: ConfigInputs, terminal: AgentTerminal) {
+  constructor(inputs: HintedConfigInputs, terminal: AgentTerminal) {
     this.#inputs = inputs;
     this.#terminal = terminal;
     this.output = createTextStatusPrinter(terminal);
@@ -213,7 +214,7 @@ class AgentRunner implements SignalTarget {
    */
   async #loadConfigAndSelectOutput(): Promise<AgentConfig> {
     const errors: OperatorError[] = [];
-    const warnings: string[] = [];
+    const warnings = [...(this.#inputs.argumentHints ?? [])];
     const config = loadConfig(
       this.#inputs,
       (error) => errors.push(error),

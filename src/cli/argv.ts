@@ -1,12 +1,9 @@
-import {
-  OperatorError,
-  type OperatorErrorOptions,
-  runIgnoringOperatorError,
-} from "../base/errors.js";
+import { runIgnoringOperatorError } from "../base/errors.js";
 import { parseGoBoolean, parseGoInteger } from "../base/input/go-flag-values.js";
 import { parseDuration } from "../base/time/duration.js";
 import { type Millis, nanosPerMilli } from "../base/units.js";
 import type { CliCommand, FlagSpec, ParsedArgs } from "./command.js";
+import { AdvisedError } from "./error-advice.js";
 
 /** Go's maximum duration: 2^63 nanoseconds. */
 const maxDuration: Millis = 2 ** 63 / nanosPerMilli;
@@ -17,12 +14,12 @@ export class FlagError extends Error {
   /** Name of the flag, if the command does not define it. */
   readonly unknownFlag: string | undefined;
   /** How to fix the error. It is printed on its own line, so that the message matches Serf's. */
-  readonly hint: string | undefined;
+  readonly remedy: string | undefined;
 
-  constructor(message: string, details: { unknownFlag?: string; hint?: string } = {}) {
+  constructor(message: string, details: { unknownFlag?: string; remedy?: string } = {}) {
     super(message);
     this.unknownFlag = details.unknownFlag;
-    this.hint = details.hint;
+    this.remedy = details.remedy;
   }
 }
 
@@ -132,16 +129,6 @@ export function hasHelpFlag(argv: readonly string[]): boolean {
   return searched.some((argument) => ["-h", "-help", "--help"].includes(argument));
 }
 
-/** An error whose message matches Serf's, so its fix is printed separately to stderr. */
-export class HintedError extends OperatorError {
-  readonly hint: string;
-
-  constructor(message: string, hint: string, options?: OperatorErrorOptions) {
-    super(message, options);
-    this.hint = hint;
-  }
-}
-
 /**
  * Parses `key=value` strings. The value may contain further `=` signs. Throws `OperatorError` if a
  * key is missing.
@@ -151,10 +138,10 @@ export function parseTagPairs(values: readonly string[]): Map<string, string> {
   for (const text of values) {
     const equals = text.indexOf("=");
     if (equals < 1)
-      throw new HintedError(
-        `Error: Invalid tag: '${text}'`,
-        "Write the tag as KEY=VALUE, such as role=web.",
-      );
+      throw new AdvisedError(`Error: Invalid tag: '${text}'`, {
+        kind: "remedy",
+        text: "Write the tag as KEY=VALUE, such as role=web.",
+      });
     pairs.set(text.slice(0, equals), text.slice(equals + 1));
   }
   return pairs;
@@ -194,10 +181,10 @@ function parseIntegerFlag(flag: string, text: string): number {
 function parseDurationFlag(flag: string, text: string): Millis {
   const duration = runIgnoringOperatorError(() => parseDuration(text));
   if (duration !== undefined && Math.abs(duration) < maxDuration) return duration;
-  const hint =
+  const remedy =
     duration === undefined ? explainDurationSyntax(flag, text) : "The duration is too long.";
   throw new FlagError(`invalid value ${JSON.stringify(text)} for flag -${flag}: parse error`, {
-    hint,
+    remedy,
   });
 }
 

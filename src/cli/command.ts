@@ -171,6 +171,10 @@ export interface CliCommand {
   readonly subcommands?: readonly Subcommand[];
   /** Text printed verbatim after the options. */
   readonly epilogue?: string;
+  /** Returns the hint for a positional argument, in a command that ignores them as Serf does. */
+  readonly explainIgnoredArgument?: (argument: string) => string;
+  /** Whether `run` prints the hints about its arguments, among the warnings about its configuration. */
+  readonly printsArgumentHints?: boolean;
   /**
    * Runs the command and resolves with the exit code. If it throws an `OperatorError`, the message
    * is printed to stdout and the exit code is 1. A `UsageError` is also followed by the usage.

@@ -5,12 +5,13 @@ import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
 import { neutralizeDebugSignals } from "../system/debug-signals.js";
 import { FlagError, HelpRequestedError, hasHelpFlag, parseArguments, UsageError } from "./argv.js";
 import type { CliCommand, ParsedArgs, Terminal } from "./command.js";
+import { printErrorAdvice } from "./error-advice.js";
+import { printHints, showsHints } from "./hints/print-hints.js";
 import { restoreLauncherEnvironment } from "./launcher-environment.js";
 import { LogOutput } from "./log-output.js";
 import { escapeControlsAndWhitespace } from "./output.js";
 import { setProcessName } from "./process-name.js";
 import { commandRegistry, formatProgramUsage } from "./registry.js";
-import { getErrorHint } from "./rpc-options.js";
 import { StdioWriter, supportsColours } from "./standard-output.js";
 
 /** Serf's exit code for a missing or unknown command. */
@@ -108,7 +109,7 @@ export async function runCommandLine(args: readonly string[], terminal: Terminal
     return await runCommand(invocation.command, invocation.rest, terminal);
   const name = argv[position] as string;
   terminal.err(`Unknown command "${escapeControlsAndWhitespace(name)}".\n`);
-  await warnAboutPastedDash(name, terminal);
+  await printPastedDashHint(name, terminal);
   const { suggestCommand } = await import("./suggestions.js");
   const suggestion = suggestCommand(
     name,
@@ -180,7 +181,7 @@ async function runCommand(
     // A `-h` among the arguments of a supervised application is passed on to that application.
     if (command.tail !== "application" && hasHelpFlag(argv)) throw new HelpRequestedError();
     const args = parseArguments(command, argv);
-    await warnAboutArguments(command, args, terminal);
+    await printArgumentHints(command, args, terminal);
     return await command.run(args, terminal);
   } catch (error) {
     if (!(error instanceof HelpRequestedError)) return await printError(error, command, terminal);
@@ -190,26 +191,19 @@ async function runCommand(
   }
 }
 
-/**
- * Warns about positional arguments that were probably meant as flags. A script may parse stderr
- * together with stdout, so only a terminal gets the warnings. The exception is a command that reads
- * the agent's configuration, which often runs unattended and would use the wrong settings.
- */
-async function warnAboutArguments(
+async function printArgumentHints(
   command: CliCommand,
-  { positionals }: ParsedArgs,
+  args: ParsedArgs,
   terminal: Terminal,
 ): Promise<void> {
-  const readsAgentConfig = command.options.some(({ flag }) => flag === "config-file");
-  const isInteractive = terminal.stderrColumns !== undefined;
-  if (positionals.length === 0 || !(isInteractive || readsAgentConfig)) return;
-  const { formatArgumentWarnings } = await import("./hints/argument-hints.js");
-  terminal.err(formatArgumentWarnings(command, positionals));
+  if (args.positionals.length === 0 || command.printsArgumentHints || !showsHints(terminal)) return;
+  const { findArgumentHints } = await import("./hints/argument-hints.js");
+  printHints(terminal, findArgumentHints(command, args).hints);
 }
 
-async function warnAboutPastedDash(name: string, terminal: Terminal): Promise<void> {
-  const { formatPastedDashWarning } = await import("./hints/pasted-dashes.js");
-  terminal.err(formatPastedDashWarning(name));
+async function printPastedDashHint(name: string, terminal: Terminal): Promise<void> {
+  const { explainPastedDash } = await import("./hints/pasted-dashes.js");
+  printHints(terminal, explainPastedDash(name));
 }
 
 /**
@@ -220,16 +214,16 @@ async function printError(error: unknown, command: CliCommand, terminal: Termina
   if (error instanceof FlagError) {
     terminal.err(`${error.message}\n`);
     if (error.unknownFlag !== undefined)
-      await warnAboutPastedDash(`-${error.unknownFlag}`, terminal);
-    const hint = await getFlagHint(error, command);
-    if (hint !== "") terminal.err(`${hint}\n`);
-    await showUsage(`${error.message} ${hint}`, command, terminal);
+      await printPastedDashHint(`-${error.unknownFlag}`, terminal);
+    const remedy = await getFlagRemedy(error, command);
+    if (remedy !== "") terminal.err(`${remedy}\n`);
+    await showUsage(`${error.message} ${remedy}`, command, terminal);
   } else if (error instanceof UsageError) {
     if (error.message !== "") terminal.out(`${error.message}\n\n`);
     await showUsage(error.flags, command, terminal);
   } else if (error instanceof OperatorError) {
     terminal.out(`${error.message}\n`);
-    terminal.err(getErrorHint(error));
+    printErrorAdvice(terminal, error);
   } else {
     throw error;
   }
@@ -237,8 +231,11 @@ async function printError(error: unknown, command: CliCommand, terminal: Termina
 }
 
 /** Returns advice on how to fix a flag error, or an empty string if there is none. */
-async function getFlagHint({ hint, unknownFlag }: FlagError, command: CliCommand): Promise<string> {
-  if (unknownFlag === undefined) return hint ?? "";
+async function getFlagRemedy(
+  { remedy, unknownFlag }: FlagError,
+  command: CliCommand,
+): Promise<string> {
+  if (unknownFlag === undefined) return remedy ?? "";
   if (command.name === "agent") {
     const { supervisedAppFlags } = await import("./commands/agent.js");
     if (supervisedAppFlags.some(({ flag }) => flag === unknownFlag))

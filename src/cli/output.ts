@@ -1,7 +1,7 @@
 import { sortEntriesByKey } from "../base/text/compare-strings.js";
 import { formatLocalTime } from "../system/timers.js";
-import { HintedError } from "./argv.js";
 import type { FlagSpec, ParsedArgs, Terminal } from "./command.js";
+import { AdvisedError } from "./error-advice.js";
 
 export {
   escapeControlCharacters,
@@ -45,7 +45,10 @@ export function validateOutputFormat<Format extends string>(
 ): Format {
   const format = formats.find((candidate) => candidate === name);
   if (format !== undefined) return format;
-  throw new HintedError(message, `Use one of these formats: ${formats.join(", ")}.`);
+  throw new AdvisedError(message, {
+    kind: "hint",
+    text: `Use one of these formats: ${formats.join(", ")}.`,
+  });
 }
 
 /**

@@ -10,8 +10,8 @@ import type { Millis } from "../base/units.js";
 import { RpcClient } from "../rpc/client.js";
 import { HandshakeError, type RpcConnectOptions, type RpcTimeouts } from "../rpc/connection.js";
 import { parsePortOrService } from "../system/port-number.js";
-import { HintedError } from "./argv.js";
 import { defineFlags, type FlagSpec, type ParsedArgs, type Terminal } from "./command.js";
+import { AdvisedError, type ErrorAdvice } from "./error-advice.js";
 
 interface AgentTimeouts extends Partial<RpcTimeouts> {
   /** How long to retry a refused connection. By default, it is not retried. */
@@ -36,15 +36,6 @@ export const rpcFlags = defineFlags({
  */
 export function defineFlagsWithRpc(table: Parameters<typeof defineFlags>[0]): readonly FlagSpec[] {
   return [...defineFlags(table), ...rpcFlags];
-}
-
-/**
- * Returns the hint attached to `error` or to one of its causes, or an empty string if there is
- * none.
- */
-export function getErrorHint(error: unknown): string {
-  if (error instanceof HintedError) return `${error.hint}\n`;
-  return error instanceof Error && error.cause !== undefined ? getErrorHint(error.cause) : "";
 }
 
 /**
@@ -81,9 +72,9 @@ export async function connectAgentFromFlags(
     return await connectWithRetry({ host, port, authKey, timeouts }, agentStart);
   } catch (cause) {
     const error = wrapOperatorError(connectErrorPrefix, cause);
-    const hint = explainConnectError(cause, formatHostPort(host, port), program);
-    if (hint === undefined) throw error;
-    throw new HintedError(error.message, hint, { code: error.code });
+    const advice = explainConnectError(cause, formatHostPort(host, port), program);
+    if (advice === undefined) throw error;
+    throw new AdvisedError(error.message, advice, { code: error.code });
   }
 }
 
@@ -121,13 +112,20 @@ export function runUntilInterrupted(
 }
 
 /** Returns advice on how to fix a failed connection to `address`, if there is any. */
-function explainConnectError(error: unknown, address: string, program: string): string | undefined {
+function explainConnectError(
+  error: unknown,
+  address: string,
+  program: string,
+): ErrorAdvice | undefined {
   const { code } = asOperatorErrorOrRethrow(error);
-  if (code === "GOSSIPD_ERR_CONNECTION_REFUSED")
-    return `No agent is listening on ${address}. Start one with "${program} agent", or specify its address with -rpc-addr HOST:PORT.`;
+  if (code === "GOSSIPD_ERR_CONNECTION_REFUSED") {
+    const text = `No agent is listening on ${address}. Start one with "${program} agent", or specify its address with -rpc-addr HOST:PORT.`;
+    return { kind: "remedy", text };
+  }
   // A timeout more likely means that the agent is stalled.
   if (!(error instanceof HandshakeError) || code === "GOSSIPD_ERR_TIMEOUT") return undefined;
-  return `${address} may not be the agent's RPC port. Use -rpc-addr with the agent's RPC address (default ${defaultAddress}), not its gossip or HTTP address.`;
+  const text = `${address} accepted the connection, but did not complete the RPC handshake. The agent may be down behind a forwarded port, shutting down, or at its connection limit. If this is its gossip or HTTP address, use -rpc-addr with its RPC address (default ${defaultAddress}).`;
+  return { kind: "hint", text };
 }
 
 /** Connects to an agent, and retries a refused connection for `timeout`. */

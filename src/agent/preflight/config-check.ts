@@ -38,6 +38,11 @@ import {
 } from "../net/sockets/addresses.js";
 import { checkNodeName, checkProtocolVersion, getTimingProfile } from "./startup-config.js";
 
+export interface HintedConfigInputs extends ConfigInputs {
+  /** Warnings about the command's arguments, which are reported before those of the configuration. */
+  readonly argumentHints?: readonly string[];
+}
+
 /** A validation that the agent performs on its settings at startup. */
 interface SettingCheck {
   /** The settings whose sources are reported if the check fails. */
@@ -94,7 +99,7 @@ const checks: readonly SettingCheck[] = [
  * means that the agent would start with all configured features. A caller that checks the
  * proxies' files itself can replace `loadLb` to omit the warnings about them.
  */
-export async function checkConfig(inputs: ConfigInputs, loadLb = loadAndCheckLbConfig) {
+export async function checkConfig(inputs: HintedConfigInputs, loadLb = loadAndCheckLbConfig) {
   const errors = new Map<string, { line: string; file: string | undefined; isKeyError: boolean }>();
   const onError = (
     { message }: OperatorError,
@@ -110,7 +115,7 @@ export async function checkConfig(inputs: ConfigInputs, loadLb = loadAndCheckLbC
       isKeyError,
     });
   };
-  const mistakes = new Set<string>();
+  const mistakes = new Set<string>(inputs.argumentHints);
   const warn: WarningCallback = (warning) => mistakes.add(warning);
   const config = loadConfig(inputs, onError, warn);
   const isIncomplete = errors.size > 0;

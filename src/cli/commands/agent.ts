@@ -4,8 +4,11 @@ import {
   type SettingDefinition,
   settingDefinitions,
 } from "../../agent/config/settings.js";
+import type { HintedConfigInputs } from "../../agent/preflight/config-check.js";
 import { runAgent } from "../../agent/run-agent.js";
 import type { CliCommand, FlagKind, FlagSpec, ParsedArgs, Terminal } from "../command.js";
+import { findArgumentHints } from "../hints/argument-hints.js";
+import { showsHints } from "../hints/print-hints.js";
 import { warnIfPidOne } from "../pid-one.js";
 
 /** Flags of `gossipd agent`. */
@@ -61,15 +64,30 @@ Configuration:
   "gossipd config show" lists every key, including those without a flag, and
   "gossipd config check" validates them. For details, see configuration.md and
   handlers.md in the directory that "gossipd path docs/reference" prints.`,
+  printsArgumentHints: true,
   run: async (args, terminal) => {
     warnIfPidOne((text) => terminal.err(text));
     terminal.enableLogMode();
-    return await runAgent(
-      { ...toConfigInputs(args, terminal), positionals: args.positionals },
-      terminal,
-    );
+    const inputs = toHintedConfigInputs(agentCommand, args, terminal, showsHints(terminal));
+    return await runAgent(inputs, terminal);
   },
 };
+
+/**
+ * Like {@link toConfigInputs}, but includes the positional arguments. With `hasHints`, the hint about
+ * an argument replaces the general warning that it is ignored.
+ */
+export function toHintedConfigInputs(
+  command: CliCommand,
+  args: ParsedArgs,
+  terminal: Terminal,
+  hasHints: boolean,
+): HintedConfigInputs {
+  const inputs = toConfigInputs(args, terminal);
+  if (!hasHints) return { ...inputs, positionals: args.positionals };
+  const { hints, unexplained } = findArgumentHints(command, args);
+  return { ...inputs, positionals: unexplained, argumentHints: hints };
+}
 
 /** Extracts the agent's configuration inputs (flags and environment) from a command line. */
 export function toConfigInputs(args: ParsedArgs, { env }: Terminal): ConfigInputs {

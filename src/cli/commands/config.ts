@@ -12,14 +12,15 @@ import {
 import { checkConfig } from "../../agent/preflight/config-check.js";
 import { findHandlerProblems, formatHandlerWarning } from "../../agent/preflight/handler-checks.js";
 import { createUnknownSubcommandError, UsageError } from "../argv.js";
-import { type CliCommand, markFlagsInherited, type ParsedArgs, type Terminal } from "../command.js";
+import { type CliCommand, markFlagsInherited } from "../command.js";
+import { showsHints } from "../hints/print-hints.js";
 import {
   createResultPrinter,
   escapeControlCharacters,
   formatColumns,
   outputFormatFlag,
 } from "../output.js";
-import { agentFlags, supervisedAppFlags, toConfigInputs } from "./agent.js";
+import { agentFlags, supervisedAppFlags, toHintedConfigInputs } from "./agent.js";
 
 /** The flags of both `agent` and `run`. */
 const allFlags = markFlagsInherited([...agentFlags, ...supervisedAppFlags]);
@@ -38,8 +39,11 @@ const checkCommand: CliCommand = {
     "Validate a configuration directory": "config check -config-dir /etc/gossipd",
   },
   options: allFlags,
+  printsArgumentHints: true,
   run: async (args, terminal) => {
-    const { config, errorLines: errors, hasMistakes } = await checkArguments(args, terminal);
+    // Finding mistakes is the purpose of this command, so it gives hints even without a terminal.
+    const inputs = toHintedConfigInputs(checkCommand, args, terminal, true);
+    const { config, errorLines: errors, hasMistakes } = await checkConfig(inputs);
     const problems = await findHandlerProblems(config.handlers, terminal.env);
     const handlerWarnings = problems.map(formatHandlerWarning);
     const lines = [...config.warnings, ...handlerWarnings, ...errors];
@@ -54,10 +58,6 @@ const checkCommand: CliCommand = {
   },
 };
 
-function checkArguments(args: ParsedArgs, terminal: Terminal): ReturnType<typeof checkConfig> {
-  return checkConfig({ ...toConfigInputs(args, terminal), positionals: args.positionals });
-}
-
 const showCommand: CliCommand = {
   name: "config show",
   usage: "[agent options] [-format=FORMAT]",
@@ -70,9 +70,11 @@ const showCommand: CliCommand = {
     "Show the effective settings and their sources": "config show -config-file agent.json",
   },
   options: [...allFlags, outputFormatFlag],
+  printsArgumentHints: true,
   run: async (args, terminal) => {
     const print = createResultPrinter(args, terminal);
-    const { config, errorLines: errors } = await checkArguments(args, terminal);
+    const inputs = toHintedConfigInputs(showCommand, args, terminal, showsHints(terminal));
+    const { config, errorLines: errors } = await checkConfig(inputs);
     for (const line of [...config.warnings, ...errors])
       terminal.err(`${escapeControlCharacters(line)}\n`);
     const settings = settingDefinitions.map((option) => describeSetting(option, config));

@@ -5,6 +5,7 @@ import { sortEntriesByKey } from "../../base/text/compare-strings.js";
 import { createRejectedKeyReport } from "../../rpc/api.js";
 import { UsageError } from "../argv.js";
 import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
+import { printHints } from "../hints/print-hints.js";
 import { escapeControlCharacters, escapeControlsAndWhitespace, formatColumns } from "../output.js";
 import { defineFlagsWithRpc, withAgentConnection } from "../rpc-options.js";
 
@@ -93,9 +94,9 @@ function parseKeyOperation(args: ParsedArgs, terminal: Terminal): KeyOperation {
   if (name !== undefined) return name;
   // The arguments are not quoted, because they are probably keys.
   if (args.positionals.length > 0) {
-    terminal.err(
-      "Warning: arguments without a flag are ignored; use -list, -install KEY, -use KEY or -remove KEY.\n",
-    );
+    printHints(terminal, [
+      "Warning: arguments without a flag are ignored; use -list, -install KEY, -use KEY or -remove KEY.",
+    ]);
   }
   throw new UsageError("", "-install -use -remove -list");
 }

@@ -15,6 +15,7 @@ import { UsageError } from "../argv.js";
 import { createBalancerCluster, listAbsentBalancers } from "../balancer-cluster.js";
 import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
 import { formatDrainProgress, printDrainResult } from "../drain-report.js";
+import { printHints, showsHints } from "../hints/print-hints.js";
 import { escapeControlCharacters } from "../output.js";
 import { defineFlagsWithRpc, runUntilInterrupted, withAgentConnection } from "../rpc-options.js";
 import { fetchNodeName } from "../rpc-requests.js";
@@ -164,24 +165,22 @@ async function waitForBalancers(
   return acks.every(({ done }) => done) ? 0 : 1;
 }
 
-/**
- * Warns if no pool selects `node`, as happens when the name is omitted on a balancer's host. Only a
- * terminal gets the warning, because a script may drain every host regardless of its role.
- */
+/** Prints a hint if no pool selects `node`, as happens when the name is omitted on a balancer's host. */
 async function warnIfUnselected(
   agent: RpcClient,
   node: string,
   acks: readonly BalancerDrainAck[],
   terminal: Terminal,
 ): Promise<void> {
-  if (terminal.stderrColumns === undefined) return;
+  if (!showsHints(terminal)) return;
   const { confirmNoPoolSelects } = await import("../pool-selection.js");
   // The drain is complete, so a failure of this check must not change the exit code.
   if (!(await confirmNoPoolSelects(agent, node, acks).catch(ignoreOperatorError))) return;
   const name = escapeControlCharacters(node);
-  terminal.err(
-    `Warning: no pool selects ${name}. If you meant another member, run "gossipd ready ${name}" and repeat the command with that member's name.\n`,
-  );
+  // Without -no-wait, `ready` would wait in vain for the member to enter rotation.
+  printHints(terminal, [
+    `Warning: no pool selects ${name}. If you meant another member, run "gossipd ready -no-wait ${name}" and repeat the command with that member's name.`,
+  ]);
 }
 
 /** Sends the drain deadline to the balancers when the command does not wait for the drain. */

@@ -1,7 +1,8 @@
 import type { MemberFilter } from "../../rpc/api.js";
 import { parseTagPairs, UsageError } from "../argv.js";
 import { type CliCommand, defineFlags, type ParsedArgs, type Terminal } from "../command.js";
-import { listFilterHints } from "../hints/filter-hints.js";
+import { explainIgnoredFilter, explainUnknownStatus } from "../hints/filter-hints.js";
+import { printHints } from "../hints/print-hints.js";
 import { fetchMemberListing, formatMembersJson, formatMembersText } from "../members/list.js";
 import { commonOutputFormats, validateOutputFormat } from "../output.js";
 import { defineFlagsWithRpc, withAgentConnection } from "../rpc-options.js";
@@ -77,6 +78,7 @@ export const membersCommand: CliCommand = {
     }),
   ],
   epilogue,
+  explainIgnoredArgument: explainIgnoredFilter,
   run: async (args, terminal) => {
     const format =
       args.string("format") ?? (args.string("template") === undefined ? "text" : "template");
@@ -91,9 +93,7 @@ export const membersCommand: CliCommand = {
     // text format and use stderr for all others.
     if (args.string("role")) terminal[format === "text" ? "out" : "err"](roleWarning);
     const filter = parseMemberFilter(args);
-    // A script may parse stderr together with stdout, so only a terminal gets hints.
-    if (terminal.stderrColumns !== undefined)
-      for (const hint of listFilterHints(args)) terminal.err(`Warning: ${hint}.\n`);
+    printHints(terminal, explainUnknownStatus(filter.status));
     if (args.string("domain") !== undefined && validateOutputFormat(formats, format) !== "hosts") {
       throw new UsageError("-domain requires -format hosts.");
     }

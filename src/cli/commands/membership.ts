@@ -5,7 +5,6 @@ import { type Millis, seconds } from "../../base/units.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { parseTagPairs, UsageError } from "../argv.js";
 import type { CliCommand } from "../command.js";
-import { isPastedFlag } from "../hints/pasted-dashes.js";
 import { escapeControlCharacters } from "../output.js";
 import { callAgent, defineFlagsWithRpc, rpcFlags } from "../rpc-options.js";
 import { fetchNodeName } from "../rpc-requests.js";
@@ -97,8 +96,8 @@ export const tagsCommand: CliCommand = {
     "-set KEY=VALUE...": "Add a tag or replace its value.",
     "-delete KEY...": "Delete a tag if it exists.",
   }),
+  explainIgnoredArgument: explainIgnoredTag,
   run: async (args, terminal) => {
-    terminal.err(formatIgnoredTagWarnings(args.positionals));
     const remove = args.strings("delete");
     if (args.strings("set").length === 0 && remove.length === 0)
       throw new UsageError("", "-set -delete");
@@ -115,17 +114,12 @@ export const tagsCommand: CliCommand = {
   },
 };
 
-/** Names the flag that each positional argument of `tags` lacks. As in Serf, they are ignored. */
-function formatIgnoredTagWarnings(positionals: readonly string[]): string {
-  return positionals
-    .filter((argument) => !argument.startsWith("-") && !isPastedFlag(argument))
-    .map((argument) => {
-      const fix = argument.includes("=")
-        ? "to set a tag, put -set before it"
-        : "use -set KEY=VALUE to set a tag, or -delete KEY to delete one";
-      return `Warning: the argument ${quoteValue(argument)} is ignored; ${fix}.\n`;
-    })
-    .join("");
+/** Names the flag that a positional argument of `tags` lacks. */
+function explainIgnoredTag(argument: string): string {
+  const fix = argument.includes("=")
+    ? "to set a tag, put -set before it"
+    : "use -set KEY=VALUE to set a tag, or -delete KEY to delete one";
+  return `Warning: the argument ${quoteValue(argument)} is ignored; ${fix}.`;
 }
 
 /**

@@ -14,14 +14,10 @@ import { listAbsentBalancers } from "../balancer-cluster.js";
 import { checkBalancersInSync } from "../balancer-wait-condition.js";
 import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
 import { warnAboutAbsentBalancers } from "../drain-report.js";
+import { printErrorAdvice } from "../error-advice.js";
 import { type AgentWatchState, watchAgent } from "../live/watch-agent.js";
 import { escapeControlCharacters } from "../output.js";
-import {
-  connectAgentFromFlags,
-  defineFlagsWithRpc,
-  getErrorHint,
-  runUntilInterrupted,
-} from "../rpc-options.js";
+import { connectAgentFromFlags, defineFlagsWithRpc, runUntilInterrupted } from "../rpc-options.js";
 import { createServingCondition } from "../serving-wait-condition.js";
 import { StatusLine } from "../status-line.js";
 import {
@@ -199,7 +195,7 @@ async function waitFor(conditions: readonly WaitCondition[], args: ParsedArgs, t
       `${last.isMet ? "" : `${failure}: `}${escapeControlCharacters(last.description)}\n`,
     );
     for (const line of last.details ?? []) terminal.out(`  ${escapeControlCharacters(line)}\n`);
-    terminal.err(getErrorHint(connectError));
+    printErrorAdvice(terminal, connectError);
     return last.isMet ? 0 : timeoutExitCode;
   }
 }

@@ -1,57 +1,51 @@
-import { quoteValue } from "../../base/input/input-mistakes.js";
-import { getPathKind, isExecutable } from "../../system/paths.js";
-import type { CliCommand } from "../command.js";
-import { formatPastedDashWarning, isPastedFlag } from "./pasted-dashes.js";
+import type { CliCommand, ParsedArgs } from "../command.js";
+import { explainPastedDash, getTypedName, isPastedFlag } from "./pasted-dashes.js";
+import { explainUnreadPath } from "./unread-paths.js";
 
-/** A flag that reads a path, which users may pass as a positional argument instead. */
-interface PathFlag {
-  readonly flag: string;
-  /** Whether the flag can read the existing `path`. */
-  readonly accepts: (path: string) => boolean;
-  readonly advice: string;
+export interface ArgumentHints {
+  /** At most one line for each positional argument. */
+  readonly hints: readonly string[];
+  /** The positional arguments that no hint accounts for. */
+  readonly unexplained: readonly string[];
 }
 
-const isDirectory = (path: string): boolean => getPathKind(path) === "directory";
-const isNotDirectory = (path: string): boolean => !isDirectory(path);
-
-/** A path's name does not prove what it contains, so a warning lists every flag that accepts it. */
-const pathFlags: readonly PathFlag[] = [
-  { flag: "config-file", accepts: isNotDirectory, advice: "FILE for an agent configuration" },
-  { flag: "config-dir", accepts: isDirectory, advice: "DIR for agent configuration files" },
-  { flag: "lb", accepts: isNotDirectory, advice: "FILE for a load balancer configuration" },
-  { flag: "event-handler", accepts: isExecutable, advice: "SCRIPT for an event handler" },
-  {
-    flag: "proxy-config",
-    accepts: () => true,
-    advice: "PATH for an HAProxy or nginx configuration",
-  },
-  { flag: "keepalived", accepts: isNotDirectory, advice: "FILE for a keepalived configuration" },
-  { flag: "template", accepts: isNotDirectory, advice: "@FILE for an output template" },
-];
+/** Explains the positional arguments that were probably meant as flags, or as the values of flags. */
+export function findArgumentHints(command: CliCommand, args: ParsedArgs): ArgumentHints {
+  const { positionals } = args;
+  if (command.tail === "application") {
+    // The arguments after an application's name belong to the application.
+    const hints = positionals.slice(0, 1).filter(isPastedFlag).flatMap(explainPastedDash);
+    return { hints, unexplained: positionals.slice(hints.length) };
+  }
+  const hints: string[] = [];
+  const unexplained: string[] = [];
+  const quotableCount = countQuotableArguments(command, args);
+  for (const argument of positionals.slice(0, quotableCount)) {
+    const hint = explainUnreadPath(command, argument) ?? command.explainIgnoredArgument?.(argument);
+    if (hint === undefined) unexplained.push(argument);
+    else hints.push(hint);
+  }
+  const rest = positionals.slice(quotableCount);
+  // Without an application, a lone dash is more likely a payload than a mistyped `--`.
+  const pasted = rest.filter((argument) => argument.length > 1 && isPastedFlag(argument));
+  if (pasted.length === 0) return { hints, unexplained: [...unexplained, ...rest] };
+  return { hints: [...hints, ...pasted.flatMap(explainPastedDash)], unexplained };
+}
 
 /**
- * Returns warning lines for positional arguments that were probably meant as flags: those with a
- * typographic dash, and existing paths that the command does not read.
+ * Returns how many leading positional arguments a hint may repeat. What follows a mistyped flag is
+ * probably its value, which can be a key or a token.
  */
-export function formatArgumentWarnings(
-  command: CliCommand,
-  positionals: readonly string[],
-): string {
-  // The arguments after an application's name belong to the application.
-  if (command.tail === "application")
-    return positionals.slice(0, 1).filter(isPastedFlag).map(formatPastedDashWarning).join("");
-  // Without an application, a lone dash is more likely a payload than a mistyped `--`.
-  const pasted = positionals.filter((argument) => argument.length > 1 && isPastedFlag(argument));
-  // A path that follows a pasted flag is probably the value of that flag.
-  if (pasted.length > 0) return pasted.map(formatPastedDashWarning).join("");
-  return positionals.map((argument) => formatUnreadPathWarning(command, argument)).join("");
+function countQuotableArguments(command: CliCommand, { flags, positionals }: ParsedArgs): number {
+  const isFlag = (argument: string): boolean => resemblesFlag(command, argument);
+  // A flag without a value has consumed the next flag, whose own value could be any argument.
+  if (flags.some(({ value }) => isFlag(value))) return 0;
+  const index = positionals.findIndex(isFlag);
+  return index < 0 ? positionals.length : index;
 }
 
-function formatUnreadPathWarning({ options }: CliCommand, path: string): string {
-  if (getPathKind(path) === "missing") return "";
-  const fixes = pathFlags
-    .filter(({ accepts, flag }) => options.some((option) => option.flag === flag) && accepts(path))
-    .map(({ advice, flag }) => `-${flag} ${advice}`);
-  if (fixes.length === 0) return "";
-  return `Warning: ${quoteValue(path)} is not read without a flag; use ${fixes.join(", or ")}.\n`;
+/** A flag can also lose its dash, but only a compound name is then unlikely to be a tag or a file. */
+function resemblesFlag({ options }: CliCommand, argument: string): boolean {
+  const name = getTypedName(argument);
+  return name.startsWith("-") || (name.includes("-") && options.some(({ flag }) => flag === name));
 }

@@ -1,28 +1,19 @@
 import { memberStatuses } from "../../base/cluster/member.js";
-import type { ParsedArgs } from "../command.js";
 import { escapeControlCharacters } from "../output.js";
-import { isPastedFlag } from "./pasted-dashes.js";
 
 /** Matches text without the operators of a regular expression, which can match only itself. */
 const literalPattern = /^[\w ,-]+$/;
 
-/**
- * Describes the arguments of `members` that do not filter as the user probably intends. Serf accepts
- * them, so they cannot be errors.
- */
-export function listFilterHints(args: ParsedArgs): readonly string[] {
-  // A pasted flag has its own warning, and the argument after it is probably its value.
-  const ignored = args.positionals.some(isPastedFlag) ? [] : args.positionals;
-  const hints = ignored.map(describeIgnoredArgument);
-  const status = args.string("status") ?? "";
-  if (literalPattern.test(status) && !isMemberStatus(status))
-    hints.push(`"${status}" is not a member status (expected alive, leaving, left or failed)`);
-  return hints;
+/** Returns a hint if the `-status` of `members` can match nothing. Serf accepts any pattern. */
+export function explainUnknownStatus(status: string): readonly string[] {
+  if (!literalPattern.test(status) || isMemberStatus(status)) return [];
+  return [`Warning: "${status}" is not a member status (expected alive, leaving, left or failed).`];
 }
 
-function describeIgnoredArgument(argument: string): string {
+/** Names the flag that a positional argument of `members` lacks. */
+export function explainIgnoredFilter(argument: string): string {
   const flag = guessFilterFlag(argument);
-  return `the argument "${escapeControlCharacters(argument)}" is ignored; to filter by ${flag}, use -${flag}`;
+  return `Warning: the argument "${escapeControlCharacters(argument)}" is ignored; to filter by ${flag}, use -${flag}.`;
 }
 
 function guessFilterFlag(argument: string): "name" | "status" | "tag" {

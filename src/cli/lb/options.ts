@@ -2,7 +2,7 @@ import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import { UsageError } from "../argv.js";
 import { type CliCommand, defineFlags, type ParsedArgs, type Terminal } from "../command.js";
-import { getErrorHint } from "../rpc-options.js";
+import { printErrorAdvice } from "../error-advice.js";
 
 export const lbConfigFlags = defineFlags({
   "-lb FILE":
@@ -52,7 +52,8 @@ export function withErrorExitCode(code: number, run: CliCommand["run"]): CliComm
     try {
       return await run(args, terminal);
     } catch (error) {
-      terminal.err(`${asOperatorErrorOrRethrow(error).message}\n${getErrorHint(error)}`);
+      terminal.err(`${asOperatorErrorOrRethrow(error).message}\n`);
+      printErrorAdvice(terminal, error);
       return code;
     }
   };

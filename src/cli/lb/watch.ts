@@ -11,7 +11,8 @@ import type { RpcClient } from "../../rpc/client.js";
 import { setExitHooks } from "../../system/process-exit.js";
 import { raceTimeout, scheduleTimeout, type TimeoutScheduler } from "../../system/timers.js";
 import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
-import { connectAgentFromFlags, defineFlagsWithRpc, getErrorHint } from "../rpc-options.js";
+import { findErrorAdvice, printErrorAdvice } from "../error-advice.js";
+import { connectAgentFromFlags, defineFlagsWithRpc } from "../rpc-options.js";
 import {
   createLbTextLogger,
   fetchAgentReport,
@@ -70,8 +71,8 @@ async function watch(args: ParsedArgs, terminal: Terminal): Promise<number> {
 }
 
 /**
- * Returns a function that connects to the agent. Only the first attempt that is not refused prints its
- * hint, because the agent may still be starting, and later attempts use the same address.
+ * Returns a function that connects to the agent. A hint is printed at most once, because later attempts
+ * use the same address. A refused connection has none, because the agent may still be starting.
  */
 function createConnector(args: ParsedArgs, terminal: Terminal): LbSidecarDeps["connect"] {
   let isHintDue = true;
@@ -81,10 +82,8 @@ function createConnector(args: ParsedArgs, terminal: Terminal): LbSidecarDeps["c
       isHintDue = false;
       return agent;
     } catch (error) {
-      const hint = getErrorHint(error);
-      const isRefused = asOperatorErrorOrRethrow(error).code === "GOSSIPD_ERR_CONNECTION_REFUSED";
-      if (isHintDue && !isRefused && hint !== "") {
-        terminal.err(hint);
+      if (isHintDue && findErrorAdvice(error)?.kind === "hint") {
+        printErrorAdvice(terminal, error);
         isHintDue = false;
       }
       throw error;

@@ -2,13 +2,14 @@ import { asOperatorErrorOrRethrow } from "../../base/errors.js";
 import { pluralize } from "../../base/text/format-text.js";
 import type { MemberListDifference } from "../../observe/view/view-query.js";
 import type { ParsedArgs, Terminal } from "../command.js";
+import { printErrorAdvice } from "../error-advice.js";
 import {
   escapeControlCharacters,
   escapeControlsAndWhitespace,
   formatColumns,
   formatGoJson,
 } from "../output.js";
-import { getErrorHint, withAgentConnection } from "../rpc-options.js";
+import { withAgentConnection } from "../rpc-options.js";
 import {
   compareClusterMemberLists,
   type DivergentMemberList,
@@ -35,7 +36,7 @@ export async function printMemberListComparison(
     return agreement.agree ? 0 : 1;
   } catch (error) {
     terminal.out(`${asOperatorErrorOrRethrow(error).message}\n`);
-    terminal.err(getErrorHint(error));
+    printErrorAdvice(terminal, error);
     return 2;
   }
 }

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { flattenCommandTree, loadCommandTree } from "../../../src/cli/completion/command-tree.js";
 import { commandRegistry } from "../../../src/cli/registry.js";
-import { runCliCommand } from "../../support/cli/run-command.js";
+import { runAtTerminal, runCliCommand } from "../../support/cli/run-command.js";
 import { TestRpcServer } from "../../support/rpc/test-server.js";
 
 const names = flattenCommandTree(await loadCommandTree(commandRegistry))
@@ -20,7 +20,7 @@ const exceptions: Readonly<Record<string, object>> = {
 };
 
 test.for([...names, "members -watch", "members -agree"])(
-  "%s -format yaml lists the valid formats on stderr",
+  "%s -format yaml lists the valid formats only at a terminal",
   async (name) => {
     const { args = [], ...expected } = {
       code: 1,
@@ -29,8 +29,9 @@ test.for([...names, "members -watch", "members -agree"])(
       ...exceptions[name],
     };
     const agent = await TestRpcServer.start();
-    expect(await runCliCommand(agent, ...name.split(" "), "-format=yaml", ...args)).toEqual(
-      expected,
-    );
+    const argv = [...name.split(" "), "-format=yaml", ...args];
+    expect(await runAtTerminal(agent, ...argv)).toEqual(expected);
+    const stderr = expected.stderr.replace(/Use one of .*\n/, "");
+    expect(await runCliCommand(agent, ...argv)).toEqual({ ...expected, stderr });
   },
 );

@@ -13,7 +13,7 @@ const unselected = { state: "out", verdict: "out" };
 const drained = { ...unselected, reason: "drain requested" };
 
 const warning =
-  'Warning: no pool selects lb1. If you meant another member, run "gossipd ready lb1" and repeat the command with that member\'s name.\n';
+  'Warning: no pool selects lb1. If you meant another member, run "gossipd ready -no-wait lb1" and repeat the command with that member\'s name.\n';
 
 /**
  * Starts the fake agent lb1, whose own balancer does not select it. `getLines` returns the response of

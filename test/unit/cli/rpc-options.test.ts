@@ -19,23 +19,32 @@ async function startServer(respond: (socket: Socket) => void) {
 }
 
 const respondAsHttp = (socket: Socket) => socket.end("HTTP/1.1 400 Bad Request\r\n\r\n");
-const hint = "may not be the agent's RPC port";
+const hint = "accepted the connection, but did not complete the RPC handshake";
 
 test.for([
   ["responds with HTTP", respondAsHttp],
   ["closes the connection", (socket: Socket) => socket.end()],
   ["resets the connection", (socket: Socket) => socket.resetAndDestroy()],
-] as const)("suggests another port if the server %s during the handshake", async ([, respond]) => {
-  const server = await startServer(respond);
-  expect(await runCliCommand(server, "members")).toEqual({
-    code: 1,
-    stdout: expect.stringMatching(/^Error connecting to Serf agent: .*\n$/),
-    stderr: expect.stringContaining(`127.0.0.1:${server.port} ${hint}. Use -rpc-addr`),
-  });
-});
+] as const)(
+  "lists the causes only at a terminal if the server %s during the handshake",
+  async ([, respond]) => {
+    const server = await startServer(respond);
+    const failure = {
+      code: 1,
+      stdout: expect.stringMatching(/^Error connecting to Serf agent: .*\n$/),
+    };
+    expect(await runCliCommand(server, "members")).toEqual({ ...failure, stderr: "" });
+    expect(await runAtTerminal(server, "members")).toEqual({
+      ...failure,
+      stderr: expect.stringMatching(
+        `^127.0.0.1:${server.port} ${hint}.* forwarded port.* use -rpc-addr`,
+      ),
+    });
+  },
+);
 
 test("does not blame the port if the handshake times out", async () => {
-  const result = await runCliCommand(await startServer(() => {}), "health", "-timeout=300ms");
+  const result = await runAtTerminal(await startServer(() => {}), "health", "-timeout=300ms");
   expect(result).toMatchObject({ code: 1, stderr: "" });
 });
 
@@ -44,16 +53,17 @@ test.for(["", "Unsupported IPC version"])(
   async (error) => {
     const response = packMsgpackValues({ Error: error, Seq: 1 });
     const server = await startServer((socket) => socket.end(response));
-    const result = await runCliCommand(server, "members", "-rpc-auth=token");
+    const result = await runAtTerminal(server, "members", "-rpc-auth=token");
     expect(result).toMatchObject({ code: 1, stderr: "" });
   },
 );
 
 test.for(["drain", "top", "members -watch", "members -agree", "lb status", "lb pause"])(
-  "%s suggests another port",
+  "%s suggests another port only at a terminal",
   async (line) => {
-    const { stderr } = await runCliCommand(await startServer(respondAsHttp), ...line.split(" "));
-    expect(stderr).toContain(hint);
+    const server = await startServer(respondAsHttp);
+    expect((await runAtTerminal(server, ...line.split(" "))).stderr).toContain(hint);
+    expect((await runCliCommand(server, ...line.split(" "))).stderr).not.toContain(hint);
   },
 );
 
@@ -76,6 +86,7 @@ test("lb watch suggests another port once, although it keeps reconnecting", asyn
     "-lb",
     join(directory, "lb.json"),
   );
+  terminal.stderrColumns = 80;
   onTestFinished(async () => {
     terminal.interrupt();
     await result;

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { runCliCommand } from "../../../support/cli/run-command.js";
+import { runAtTerminal, runCliCommand } from "../../../support/cli/run-command.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
 
 const setWarning =
@@ -14,11 +14,14 @@ test.for([
   ["tags", "canary", bareWarning],
   ["tags -set a=1", "role=api", setWarning],
   ["tags -delete a", "canary", bareWarning],
-  ["tags -set a=1", "–rpc-auth=secret", ""],
   ["keys", "list", keysWarning],
-])("%s ignores the argument %s and prints %j", async ([line, argument, stderr]) => {
-  const agent = await TestRpcServer.start();
-  const args = line.split(" ");
-  const withoutArgument = await runCliCommand(agent, ...args);
-  expect(await runCliCommand(agent, ...args, argument)).toEqual({ ...withoutArgument, stderr });
-});
+])(
+  "%s ignores the argument %s and prints %j only at a terminal",
+  async ([line, argument, stderr]) => {
+    const agent = await TestRpcServer.start();
+    const args = line.split(" ");
+    const withoutArgument = await runCliCommand(agent, ...args);
+    expect(await runCliCommand(agent, ...args, argument)).toEqual(withoutArgument);
+    expect(await runAtTerminal(agent, ...args, argument)).toEqual({ ...withoutArgument, stderr });
+  },
+);

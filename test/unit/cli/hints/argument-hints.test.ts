@@ -1,11 +1,12 @@
 import { chmodSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
+import { parseArguments } from "../../../../src/cli/argv.js";
 import {
   flattenCommandTree,
   loadCommandTree,
 } from "../../../../src/cli/completion/command-tree.js";
-import { formatArgumentWarnings } from "../../../../src/cli/hints/argument-hints.js";
+import { findArgumentHints } from "../../../../src/cli/hints/argument-hints.js";
 import { commandRegistry } from "../../../../src/cli/registry.js";
 import { runAtTerminal, runCliCommand } from "../../../support/cli/run-command.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
@@ -15,12 +16,22 @@ const commands = flattenCommandTree(await loadCommandTree(commandRegistry)).map(
   ({ command }) => command,
 );
 
+function formatHints(name: string, ...positionals: readonly string[]): string {
+  const command = commands.find((candidate) => candidate.name === name);
+  const { hints } = findArgumentHints(command, parseArguments(command, ["--", ...positionals]));
+  return hints.map((hint) => `${hint}\n`).join("");
+}
+
+const listWarnings = (text: string): readonly string[] => text.match(/^Warning: .*/gm) ?? [];
+
 /** Returns the flags that each command suggests for `path`, for the commands that warn about it. */
 function listSuggestedFlags(path: string): Record<string, string> {
   return Object.fromEntries(
     commands.flatMap((command) => {
-      const flags = formatArgumentWarnings(command, [path]).match(/(?<= )-[a-z-]+/g);
-      return flags === null ? [] : [[command.name, flags.join(" ")]];
+      const flags = /is not read without a flag.*/
+        .exec(formatHints(command.name, path))?.[0]
+        .match(/-[a-z-]+/g);
+      return flags === undefined ? [] : [[command.name, flags.join(" ")]];
     }),
   );
 }
@@ -60,13 +71,54 @@ describe("an existing path as an argument", () => {
     expect(listSuggestedFlags(join(tempDir(), "a.json"))).toEqual({});
   });
 
-  test("config check warns without a terminal, and still exits with 0", async () => {
+  const pathHint = expect.stringContaining("is not read without a flag; use -config-file FILE for");
+  const generalWarning = expect.stringContaining(
+    'ignored; to start an application, use "gossipd run"',
+  );
+
+  test.for([
+    ["without a terminal", runCliCommand],
+    ["at a terminal", runAtTerminal],
+  ] as const)("config check gives one warning %s, and exits with 0", async ([, run]) => {
     const file = join(tempDir({ "a.json": "{" }), "a.json");
+    const result = await run(
+      await TestRpcServer.start(),
+      "config",
+      "check",
+      "-bind=127.0.0.1",
+      file,
+    );
+    expect(result).toMatchObject({ code: 0, stderr: "" });
+    expect(listWarnings(result.stdout)).toEqual([pathHint]);
+    expect(result.stdout).toContain("See the warnings above.");
+  });
+
+  test("config check still warns about an argument that no hint explains", async () => {
+    const args = ["config", "check", "-bind=127.0.0.1", "/dev/null", "10.0.0.2"];
+    const { stdout } = await runCliCommand(await TestRpcServer.start(), ...args);
+    expect(listWarnings(stdout)).toEqual([pathHint, generalWarning]);
+  });
+
+  test("config show replaces the general warning only at a terminal", async () => {
     const agent = await TestRpcServer.start();
-    expect(await runCliCommand(agent, "config", "check", "-bind=127.0.0.1", file)).toMatchObject({
-      code: 0,
-      stderr: expect.stringContaining("is not read without a flag; use -config-file FILE for"),
-    });
+    const args = ["config", "show", "-bind=127.0.0.1", "/dev/null"];
+    expect(listWarnings((await runCliCommand(agent, ...args)).stderr)).toEqual([generalWarning]);
+    expect(listWarnings((await runAtTerminal(agent, ...args)).stderr)).toEqual([pathHint]);
+  });
+
+  test.for([
+    ["without a terminal", runCliCommand, generalWarning],
+    ["at a terminal", runAtTerminal, pathHint],
+  ] as const)("an agent with JSON logs gives one warning in JSON %s", async ([, run, warning]) => {
+    const args = ["agent", "-log-format=json", "-bind=127.0.0.1:0", "-profile=moon", "/dev/null"];
+    const { stderr, stdout } = await run(await TestRpcServer.start(), ...args);
+    const records = `${stdout}${stderr}`
+      .trim()
+      .split("\n")
+      .map((line) => JSON.parse(line));
+    expect(records.filter(({ level }) => level === "warn").map(({ msg }) => msg)).toEqual([
+      warning,
+    ]);
   });
 });
 
@@ -78,10 +130,12 @@ describe("a pasted dash", () => {
     "config check recognizes %j, and does not show the flag's value",
     async (dash) => {
       const args = ["config", "check", "-bind=127.0.0.1", `${dash}rpc${dash}auth=secret`];
-      const { code, stderr } = await runCliCommand(await TestRpcServer.start(), ...args);
+      const { code, stdout, stderr } = await runCliCommand(await TestRpcServer.start(), ...args);
       expect(code).toBe(0);
-      expect(stderr).toMatch(/^Warning: .* typographic dash .* retype it as "-rpc-auth"\.\n$/);
-      expect(stderr).not.toContain("secret");
+      expect(listWarnings(stdout + stderr)).toEqual([
+        expect.stringMatching(/typographic dash .* retype it as "-rpc-auth"\.$/),
+      ]);
+      expect(stdout + stderr).not.toContain("secret");
     },
   );
 
@@ -104,11 +158,12 @@ describe("a pasted dash", () => {
     ["force‑leave a", 127, warning("force‑leave", "force-leave")],
     ["members -rpc‑addr=a:1", 1, warning("-rpc‑addr", "-rpc-addr")],
     ["members -–detailed", 1, warning("-–detailed", "--detailed")],
-  ] as const)("explains the unknown name in %s", async ([line, code, text]) => {
-    expect(await runCliCommand(await TestRpcServer.start(), ...line.split(" "))).toMatchObject({
-      code,
-      stderr: expect.stringContaining(text),
-    });
+  ] as const)("explains the unknown name in %s only at a terminal", async ([line, code, text]) => {
+    const agent = await TestRpcServer.start();
+    const piped = await runCliCommand(agent, ...line.split(" "));
+    const shown = await runAtTerminal(agent, ...line.split(" "));
+    expect(shown).toMatchObject({ code, stderr: expect.stringContaining(text) });
+    expect(piped).toEqual({ ...shown, stderr: shown.stderr.replace(text, "") });
   });
 
   test.for([
@@ -116,12 +171,33 @@ describe("a pasted dash", () => {
     [["—", "app"], warning("—", "--")],
     [["app", "–verbose"], ""],
   ] as const)("run checks only the application's name in %j", ([positionals, expected]) => {
-    const run = commands.find(({ name }) => name === "run");
-    expect(formatArgumentWarnings(run, positionals)).toBe(expected);
+    expect(formatHints("run", ...positionals)).toBe(expected);
   });
 
-  test("accepts a lone dash as an event's payload", () => {
-    const event = commands.find(({ name }) => name === "event");
-    expect(formatArgumentWarnings(event, ["deploy", "—"])).toBe("");
+  test.for(["—", "— done"])("accepts %j as an event's payload", (payload) => {
+    expect(formatHints("event", "deploy", payload)).toBe("");
+  });
+});
+
+describe("the value of a mistyped flag", () => {
+  test.for([
+    "tags -set a=1 –rpc-auth secret",
+    "tags -set a=1 –rpc-auth\u00a0secret",
+    "tags -set a=1 –RPC_AUTH secret",
+    "tags -set a=1 rpc-auth secret",
+    "tags -set a=1 rpc‑auth=secret",
+    "tags -set a=1 extra -rpc-auht secret",
+    "tags -delete -rpc-auth secret",
+    "members web1 -rpc-auht=secret",
+    "members -- -rpc-auth secret",
+    "config check -bind=127.0.0.1 /dev/null -rpc-auht secret",
+    "config check -bind=127.0.0.1 –rpc-auth secret",
+  ])("is not repeated for %s", async (line) => {
+    const { stderr, stdout } = await runAtTerminal(await TestRpcServer.start(), ...line.split(" "));
+    expect(stdout + stderr).not.toContain("secret");
+  });
+
+  test("is not repeated if it is an existing path", () => {
+    expect(formatHints("doctor", "extra", "-tags-fiel", "/dev/null")).toBe("");
   });
 });
