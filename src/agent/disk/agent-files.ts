@@ -65,7 +65,8 @@ function decodeTags(value: unknown): ReadonlyMap<string, string> {
   if (typeof value !== "object" || Array.isArray(value)) {
     throw new OperatorError("expected a JSON object with string values");
   }
-  const tags = Object.entries(value ?? {});
+  // As in Serf, null is an empty value.
+  const tags = Object.entries(value ?? {}).map(([name, text]) => [name, text ?? ""] as const);
   const invalid = tags.find(([, tagValue]) => typeof tagValue !== "string");
   if (invalid !== undefined)
     throw new OperatorError(`the value of tag ${JSON.stringify(invalid[0])} must be a string`);

@@ -70,6 +70,11 @@ describe("tags file", () => {
     expect(() => readTagsFile(path)).toThrow(fault);
   });
 
+  test("reads null as an empty value, as Serf does", () => {
+    const path = join(tempDir({ "tags.json": '{"role":"web","zone":null}' }), "tags.json");
+    expect(Object.fromEntries(readTagsFile(path))).toEqual({ role: "web", zone: "" });
+  });
+
   test("loads the initial tags from the tags file if it exists", () => {
     const tagsFile = join(tempDir({ "tags.json": '{"a":"1"}' }), "tags.json");
     expect(loadInitialTagsAndKeyring({ ...defaultSettings, tagsFile }).tags).toEqual(
