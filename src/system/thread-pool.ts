@@ -1,5 +1,6 @@
 /** libuv's thread pool, which runs asynchronous file operations and name lookups. */
 import { access } from "node:fs";
+import { countFreeTasks } from "./free-tasks.js";
 
 const defaultSize = 4;
 const maxSize = 1_024;
@@ -14,9 +15,12 @@ export function parseThreadPoolSize(value: string | undefined): number {
 
 /**
  * Creates the pool's threads now. libuv otherwise creates them on first use, and aborts the process
- * if a limit on tasks has been reached by then. A configured size may be meant for the application
- * and exceed that limit by itself, so such a pool still waits for its first use.
+ * if a limit on tasks has been reached by then.
+ *
+ * The pool still waits for its first use, which may never come, if it does not fit now. So does a pool
+ * with a configured size, which may be meant for the application.
  */
 export function startDefaultThreadPool(): void {
-  if (process.env.UV_THREADPOOL_SIZE === undefined) access("/", () => {});
+  if (process.env.UV_THREADPOOL_SIZE !== undefined || countFreeTasks() < defaultSize) return;
+  access("/", () => {});
 }

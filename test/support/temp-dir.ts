@@ -1,5 +1,5 @@
-import { writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { mkdirSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { onTestFinished } from "vitest";
 import { createTempDir, removeTempDir } from "./harness/temp-dir.js";
 
@@ -7,6 +7,10 @@ import { createTempDir, removeTempDir } from "./harness/temp-dir.js";
 export function tempDir(files: Readonly<Record<string, string>> = {}): string {
   const directory = createTempDir();
   onTestFinished(() => removeTempDir(directory));
-  for (const [name, text] of Object.entries(files)) writeFileSync(join(directory, name), text);
+  for (const [name, text] of Object.entries(files)) {
+    const path = join(directory, name);
+    mkdirSync(dirname(path), { recursive: true });
+    writeFileSync(path, text);
+  }
   return directory;
 }

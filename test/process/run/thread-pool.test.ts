@@ -1,7 +1,10 @@
 import { readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { describe, expect } from "vitest";
+import { describe, expect, onTestFinished } from "vitest";
 import { runTest as test } from "../../support/agent/run-fixture.js";
+import { AgentProcess, agentCommands } from "../../support/harness/agent-process.js";
+import { freshIp } from "../../support/harness/loopback.js";
+import { missingPrograms } from "../../support/system/programs.js";
 
 const makeKey = (byte) => Buffer.alloc(32, byte).toString("base64");
 const countThreads = ({ pid }) => readdirSync(`/proc/${pid}/task`).length;
@@ -29,6 +32,36 @@ describe.runIf(process.platform === "linux")("the threads of an agent", () => {
     expect(await agent.cli(["tags", "-set", "a=b"])).toMatchObject({ code: 0 });
     expect(countThreads(agent)).toBe(before);
   });
+
+  test.runIf(process.getuid?.() === 0 && missingPrograms("setpriv", "prlimit").length === 0).for([
+    [10, 7],
+    [11, 11],
+  ])(
+    "an agent with a tags file and a limit of %i tasks has %i threads",
+    async ([limit, threads], { directory }) => {
+      // The limit counts all tasks of a user, so this one must have no others. It needs the capability to read the checkout.
+      const user = 50_000 + (process.pid % 10_000);
+      const setUser = [
+        "setpriv",
+        `--reuid=${user}`,
+        "--inh-caps=+dac_override",
+        "--ambient-caps=+dac_override",
+      ];
+      const command = [
+        ...setUser,
+        "prlimit",
+        `--nproc=${limit}`,
+        "--core=0",
+        ...agentCommands.gossipd,
+        "agent",
+      ];
+      const args = ["-tags-file", join(directory, "tags.json")];
+      const agent = new AgentProcess(command, { name: "limited", ip: freshIp(), args });
+      onTestFinished(() => agent.end());
+      await agent.waitUntilStarted();
+      expect(countThreads(agent)).toBe(threads);
+    },
+  );
 
   test("a pool with the application's size is not started early", async ({ directory, script }) => {
     const flags = ["-tags-file", join(directory, "tags.json")];

@@ -1,5 +1,3 @@
-import { mkdirSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
 import { readCgroupV1MemoryLimit } from "../../../src/system/cgroup-memory.js";
 import { tempDir } from "../../support/temp-dir.js";
@@ -19,10 +17,5 @@ test.for([
   },
   { where: "without /proc", files: rootLimit, limit: undefined },
 ])("returns $limit $where", ({ files, limit }) => {
-  const root = tempDir();
-  for (const [path, text] of Object.entries(files)) {
-    mkdirSync(dirname(join(root, path)), { recursive: true });
-    writeFileSync(join(root, path), text);
-  }
-  expect(readCgroupV1MemoryLimit(root)).toBe(limit);
+  expect(readCgroupV1MemoryLimit(tempDir(files))).toBe(limit);
 });
