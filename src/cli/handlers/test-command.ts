@@ -32,7 +32,8 @@ export const handlerTestCommand: CliCommand = {
     "directories and to files larger than 1 MiB still modify the real files. Changes to real " +
     "files are never reverted, because another program may have made them. Instead, the changes " +
     "are reported, and the previous content of each watched file is saved. The exit code is 0 if " +
-    "the script succeeded without warnings, and 1 otherwise.",
+    "the script succeeded without warnings, and 1 otherwise. The report also lists the problems " +
+    'that "gossipd config check" finds in the script, which do not affect the exit code.',
   examples: {
     "Test a script with a member-join event": "handlers test ./on-join.sh",
     "Test a script of a handler pool": "handlers test -handler-pool role=web ./update.sh",

@@ -8,7 +8,6 @@ import type { Environment } from "../../system/process-group.js";
 import { escapeControlCharacters } from "../output.js";
 import type { ChangedFile } from "./directory-snapshot.js";
 import { formatScriptOutput } from "./format.js";
-import type { ScriptTestRunResult } from "./script-trial.js";
 import type { HandlerTestReport, InjectionTestFileChanges } from "./test-runner.js";
 
 /** A problem that `handlers test` found in a script. */
@@ -32,7 +31,8 @@ export function collectHandlerTestWarnings(
  * Maps each warning ID to its message, to one message per occurrence, or to false if it does not
  * apply.
  */
-function buildWarningMessages({ hostile, outside, trial }: HandlerTestReport, event: HandlerEvent) {
+function buildWarningMessages(report: HandlerTestReport, event: HandlerEvent) {
+  const { hostile, outside, trial } = report;
   const { executed = false, globbed = false, split = false } = hostile?.mishandling ?? {};
   const succeeded = trial.failure === null;
   // A pool's script can take the whole list from its environment instead.
@@ -52,7 +52,7 @@ function buildWarningMessages({ hostile, outside, trial }: HandlerTestReport, ev
     "value-split":
       split &&
       `The script splits a tag value on spaces. Put the variable in double quotes ("$TAGS"), and split the tab-separated input with cut -f or awk -F '\\t'.`,
-    failed: !succeeded && `The script failed: ${trial.failure}${explainFailure(trial)}`,
+    failed: !succeeded && `The script failed: ${trial.failure}${explainFailure(report)}`,
     "output-held":
       trial.heldMillis > 0 &&
       "A background process kept the script's output open. Member events do not wait for that process, and the agent discards what it writes. End the script with wait or, if the process does not change a proxy, redirect its output to a file.",
@@ -80,7 +80,7 @@ export async function formatHandlerTestReport(
   report: HandlerTestReport,
   warnings: readonly HandlerTestWarning[],
 ): Promise<string> {
-  const { files, hostile, outsideUnattributed, trial } = report;
+  const { files, hostile, outsideUnattributed, scriptProblems, trial } = report;
   const status = trial.exitStatus ?? "none";
   const lines = [`Exit status: ${status} in ${formatDuration(trial.tookMillis)}\n`];
   lines.push(
@@ -99,6 +99,10 @@ export async function formatHandlerTestReport(
   if (outsideUnattributed.length > 0) {
     lines.push("Other files that are referenced by the script and changed during the run:\n");
     for (const path of outsideUnattributed) lines.push(`  ${escapeControlCharacters(path)}\n`);
+  }
+  if (scriptProblems.length > 0) {
+    lines.push("Problems found without running the script:\n");
+    for (const problem of scriptProblems) lines.push(`  ${escapeControlCharacters(problem)}\n`);
   }
   lines.push(warnings.length === 0 ? "Warnings: none\n" : "Warnings:\n");
   for (const { text } of warnings) lines.push(`  - ${escapeControlCharacters(text)}\n`);
@@ -140,11 +144,13 @@ export function formatHandlerInput(environment: Environment, stdin: Bytes): stri
   return `Environment (in addition to inherited variables):\n${variables.join("")}${input}`;
 }
 
-function explainFailure({ exitStatus, isTimedOut }: ScriptTestRunResult): string {
+function explainFailure({ scriptProblems, trial }: HandlerTestReport): string {
+  const { exitStatus, isTimedOut } = trial;
   if (isTimedOut) return " (exceeded -timeout)";
-  if (exitStatus === 126) return " (not executable; run chmod +x)";
-  if (exitStatus === 127) return " (command not found)";
-  return "";
+  if (exitStatus !== 126 && exitStatus !== 127) return "";
+  // A shell also reports a broken shebang line with these statuses.
+  if (scriptProblems.length > 0) return ` (${scriptProblems.join("; ")})`;
+  return exitStatus === 126 ? " (not executable; run chmod +x)" : " (command not found)";
 }
 
 async function formatFileChange({ after, before, change, path }: ChangedFile): Promise<string> {

@@ -4,6 +4,7 @@ import { delimiter, join, relative, resolve } from "node:path";
 import type { Member } from "../../base/cluster/member.js";
 import { shellQuote } from "../../base/text/shell-words.js";
 import type { Millis } from "../../base/units.js";
+import { checkHandler } from "../../doctor/handlers/handlers.js";
 import { readFileHead } from "../../doctor/host/paths.js";
 import {
   buildHandlerEnvironment,
@@ -11,7 +12,12 @@ import {
   getInheritedEnvironment,
   type HandlerEvent,
 } from "../../handlers/script/handler-input.js";
-import { getPathKind, isExecutable, listExecutableCandidates } from "../../system/paths.js";
+import {
+  defaultSearchPath,
+  getPathKind,
+  isExecutable,
+  listExecutableCandidates,
+} from "../../system/paths.js";
 import { shellPath } from "../../system/private-runtime.js";
 import type { Environment } from "../../system/process-group.js";
 import { omitDeletedDirectory } from "../../system/working-directory.js";
@@ -48,6 +54,11 @@ export interface HandlerTestOptions {
 
 /** Result of `handlers test`. The field names are part of the JSON output. */
 export interface HandlerTestReport {
+  /**
+   * What `config check` reports about the script. The findings can concern lines that never run, so
+   * they do not count as warnings or affect the exit code.
+   */
+  readonly scriptProblems: readonly string[];
   readonly trial: ScriptTestRunResult;
   /** The watched files that changed during the first run, whichever program changed them. */
   readonly files: readonly ChangedFile[];
@@ -124,6 +135,7 @@ export function getHandlerEnvVariables(options: HandlerTestOptions): Environment
  */
 export async function runHandlerTest(options: HandlerTestOptions): Promise<HandlerTestReport> {
   const { cwd, watchedDirectories, script, timeout } = options;
+  const scriptProblems = await findScriptProblems(options);
   const before = snapshotDirectories(watchedDirectories, { enforceLimit: true });
   const startedAt = Date.now();
   const trial = await runScriptUnderTest({
@@ -142,7 +154,28 @@ export async function runHandlerTest(options: HandlerTestOptions): Promise<Handl
     startedAt,
     marker: hostile?.marker,
   });
-  return { trial, files, outside: written, outsideUnattributed: unattributed, hostile };
+  return {
+    trial,
+    files,
+    outside: written,
+    outsideUnattributed: unattributed,
+    hostile,
+    scriptProblems,
+  };
+}
+
+async function findScriptProblems({
+  cwd,
+  environment,
+  script,
+}: HandlerTestOptions): Promise<readonly string[]> {
+  const path = environment.PATH ?? defaultSearchPath;
+  const findings = await checkHandler(
+    { script, filters: [] },
+    { cwd, path },
+    { usesShellcheck: false },
+  );
+  return findings.filter(({ result }) => result === "fail").map(({ found }) => found);
 }
 
 /**

@@ -153,6 +153,30 @@ Warnings: none
   expect(readFileSync(join(dir, "list"), "utf8").split("\n")).toHaveLength(3);
 });
 
+describe("a problem in the script's file", () => {
+  async function testFile(text: string) {
+    const cwd = tempDir();
+    writeFileSync(join(cwd, "handler"), text, { mode: 0o755 });
+    const { report, warnings } = await testScript("./handler", { cwd, hostile: false });
+    return { warnings, text: await formatHandlerTestReport(report, warnings) };
+  }
+
+  test.for([
+    ["Windows line endings", "#!/bin/sh\r\ncat\r\n"],
+    ["the interpreter in the shebang line", "#!/nonexistent/sh\ncat\n"],
+  ] as const)("explains a failure with %j", async ([problem, text]) => {
+    const { warnings } = await testFile(text);
+    expect(warnings).toEqual([{ id: "failed", text: expect.stringContaining(problem) }]);
+    expect(warnings[0].text).not.toContain("command not found");
+  });
+
+  test("is reported, but does not fail a script that succeeds", async () => {
+    const { text, warnings } = await testFile("#!/bin/sh\ncat\necho done\r\n");
+    expect(text).toContain("Windows line endings (CRLF), starting at line 3");
+    expect(warnings).toEqual([]);
+  });
+});
+
 describe('"handlers test" with malicious tags', () => {
   test("leaves the original files unchanged when the script writes to relative paths in the scratch directory", async () => {
     const cwd = tempDir();
