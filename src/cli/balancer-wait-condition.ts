@@ -18,7 +18,7 @@ import type { RpcClient } from "../rpc/client.js";
 import { addressToBalancers, queryVerdicts } from "./balancer-cluster.js";
 import { queryMemberListDigests } from "./members/agreement.js";
 import { escapeControlCharacters } from "./output.js";
-import { fetchMembers, getAliveMemberNames, sendBuiltinQuery } from "./rpc-requests.js";
+import { fetchGossipMembers, getAliveMemberNames, sendBuiltinQuery } from "./rpc-requests.js";
 import { findDisagreement, summarizeNames, type WaitConditionState } from "./wait-conditions.js";
 
 /** Maximum number of members that are checked for being in no pool. Each check takes a query. */
@@ -41,7 +41,7 @@ export async function checkBalancersInSync(
   agent: RpcClient,
   filter: MemberFilter,
 ): Promise<WaitConditionState> {
-  const members = await fetchMembers(agent);
+  const members = await fetchGossipMembers(agent);
   const hosts = members.filter(
     ({ status, tags }) => status === "alive" && tags.has(balancerTagName),
   );
@@ -62,7 +62,7 @@ export async function checkBalancersInSync(
     return reason === undefined ? [] : `${balancer} on ${member}: ${reason}`;
   });
   if (waiting.length > 0) return unmet(formatTruncatedList(waiting, 1));
-  const matching = await fetchMembers(agent, filter);
+  const matching = await fetchGossipMembers(agent, filter);
   const isFiltered = filter.name !== "" || filter.tags.size > 0;
   const missing = await describeMissingMember(agent, matching, isFiltered, reports);
   if (missing !== undefined) return unmet(missing);

@@ -14,9 +14,20 @@ export async function fetchNodeName(
   return stats.get("agent")?.get("name") ?? "";
 }
 
-/** Returns the members known to the agent, optionally filtered. */
+/**
+ * Returns the members as a script would list them, optionally filtered. A script of a handler pool gets
+ * the rotation, and the agent may take any other caller for such a script and warn about a drain.
+ */
 export function fetchMembers(agent: RpcClient, filter?: MemberFilter): Promise<readonly Member[]> {
   return withErrorPrefixAsync("Error retrieving members", () => agent.members(filter));
+}
+
+/** Returns the members as gossip reports them, for a command that does not print the list. */
+export function fetchGossipMembers(
+  agent: RpcClient,
+  filter?: MemberFilter,
+): Promise<readonly Member[]> {
+  return withErrorPrefixAsync("Error retrieving members", () => agent.gossipMembers(filter));
 }
 
 export function getAliveMemberNames(members: readonly Member[]): string[] {

@@ -1,6 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Member } from "../base/cluster/member.js";
-import { withErrorPrefixAsync } from "../base/errors.js";
 import { compareStrings } from "../base/text/compare-strings.js";
 import { pluralize } from "../base/text/format-text.js";
 import type { Millis } from "../base/units.js";
@@ -8,6 +7,7 @@ import { BalancerAckTracker } from "../lb/cluster/balancer-acks.js";
 import type { MemberFilter } from "../rpc/api.js";
 import type { RpcClient } from "../rpc/client.js";
 import { checkRotation, inspectBalancerHosts, type RotationState } from "./rotation-check.js";
+import { fetchGossipMembers } from "./rpc-requests.js";
 import { judgeMemberCount, type WaitCondition } from "./wait-conditions.js";
 
 /** A matching member, and what has been learnt about it so far. */
@@ -32,9 +32,7 @@ export function createServingCondition(
   const judgeCount = (count: number) =>
     judgeMemberCount(count, { ...filter, status: "serving" }, expected, exactly);
   return async (agent: RpcClient) => {
-    const matching = await withErrorPrefixAsync("Error retrieving members", () =>
-      agent.gossipMembers(filter),
-    );
+    const matching = await fetchGossipMembers(agent, filter);
     candidates = updateCandidates(candidates, matching);
     if (matching.length === 0) return { ...judgeCount(0), details: ["no member matches"] };
     const hosts = await inspectBalancerHosts(agent);

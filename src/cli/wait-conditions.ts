@@ -10,7 +10,7 @@ import type { RpcClient } from "../rpc/client.js";
 import { createMemberListDigest, queryMemberListDigests } from "./members/agreement.js";
 import { diffMemberLists } from "./members/changes.js";
 import { escapeControlCharacters, escapeControlsAndWhitespace } from "./output.js";
-import { fetchMembers, getAliveMemberNames } from "./rpc-requests.js";
+import { fetchGossipMembers, fetchMembers, getAliveMemberNames } from "./rpc-requests.js";
 
 /**
  * A condition for `gossipd wait`. Each call evaluates it once, and rejects with `OperatorError` if
@@ -26,14 +26,20 @@ export interface WaitConditionState {
   readonly details?: readonly string[];
 }
 
-/** Creates a condition that is met when at least, or exactly, `expected` members match `filter`. */
+/**
+ * Creates a condition that is met when at least, or exactly, `expected` members match `filter`. A script
+ * of a handler pool counts the members that it would list, because gossip may report a departure only
+ * after the script has finished.
+ */
 export function createMemberCountCondition(
   filter: MemberFilter,
   expected: number,
   exactly: boolean,
+  isPoolScript: boolean,
 ): WaitCondition {
+  const listMembers = isPoolScript ? fetchMembers : fetchGossipMembers;
   return async (agent) => {
-    const { length } = await fetchMembers(agent, filter);
+    const { length } = await listMembers(agent, filter);
     return judgeMemberCount(length, filter, expected, exactly);
   };
 }
@@ -81,7 +87,7 @@ export function createMembershipSettledCondition(now: () => number): WaitConditi
       if (self !== undefined) return toSettledState(self);
       supportsSelfCommand = false;
     }
-    const members = await fetchMembers(agent);
+    const members = await fetchGossipMembers(agent);
     if (previous === undefined || diffMemberLists(previous, members).length > 0) changedAt = now();
     previous = members;
     const isMet = now() - changedAt >= quietPeriod;
@@ -111,7 +117,7 @@ const maxListedNames = 5;
  * local agent. The condition is unmet if no member responds.
  */
 export async function checkMemberListsConverged(agent: RpcClient): Promise<WaitConditionState> {
-  const members = await fetchMembers(agent);
+  const members = await fetchGossipMembers(agent);
   const alive = getAliveMemberNames(members);
   const digests = await queryMemberListDigests(agent, { awaited: alive });
   if (digests.size === 0)

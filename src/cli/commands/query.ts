@@ -13,7 +13,7 @@ import {
   validateOutputFormat,
 } from "../output.js";
 import { defineFlagsWithRpc, runUntilInterrupted, withAgentConnection } from "../rpc-options.js";
-import { fetchMembers, getAliveMemberNames, sendQuery } from "../rpc-requests.js";
+import { fetchGossipMembers, getAliveMemberNames, sendQuery } from "../rpc-requests.js";
 import { parseNameAndPayloadArgs } from "./event.js";
 
 const newline = "\n".charCodeAt(0);
@@ -77,7 +77,7 @@ async function fetchRecipientNames(agent: RpcClient, params: RpcQueryParams): Pr
   const tags = new Map(
     [...params.filterTags].map(([key, pattern]) => [key, `[\\s\\S]*(?:${pattern})[\\s\\S]*`]),
   );
-  const members = await fetchMembers(agent, { name: "", status: "alive", tags });
+  const members = await fetchGossipMembers(agent, { name: "", status: "alive", tags });
   const nodes = params.filterNodes;
   return getAliveMemberNames(members).filter((name) => nodes.length === 0 || nodes.includes(name));
 }

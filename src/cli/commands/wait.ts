@@ -74,7 +74,7 @@ export const waitCommand: CliCommand = {
   run: async (args, terminal) => {
     if (args.positionals.length > 0)
       throw new UsageError("The wait command takes no arguments. Specify conditions with flags.");
-    return await waitFor(parseConditions(args), args, terminal);
+    return await waitFor(parseConditions(args, terminal), args, terminal);
   },
 };
 
@@ -82,7 +82,7 @@ export const waitCommand: CliCommand = {
  * Builds the conditions from the flags. Throws `UsageError` if the flags are
  * invalid.
  */
-function parseConditions(args: ParsedArgs): WaitCondition[] {
+function parseConditions(args: ParsedArgs, { env }: Terminal): WaitCondition[] {
   const conditions: WaitCondition[] = [];
   const filter = parseMemberFilter(args);
   const expected = args.integer("members");
@@ -92,10 +92,11 @@ function parseConditions(args: ParsedArgs): WaitCondition[] {
     throw new UsageError("-members must not be negative.");
   if (expected === undefined && exactly) throw new UsageError("-exactly requires -members.");
   const counted = { ...filter, status: filter.status === "" ? "alive" : filter.status };
+  const isPoolScript = env.SERF_POOL_SERVERS !== undefined;
   if (args.isEnabled("serving"))
     conditions.push(createServingCondition(counted, expected ?? 1, exactly));
   else if (expected !== undefined || isFiltered)
-    conditions.push(createMemberCountCondition(counted, expected ?? 1, exactly));
+    conditions.push(createMemberCountCondition(counted, expected ?? 1, exactly, isPoolScript));
   if (args.isEnabled("settled"))
     conditions.push(createMembershipSettledCondition(() => performance.now()));
   if (args.isEnabled("agree")) conditions.push(checkMemberListsConverged);

@@ -6,7 +6,7 @@ import type { lbQueryNames } from "../../lb/cluster/queries.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { collectQueryResponses } from "../../rpc/query-members.js";
 import { defineFlags, type ParsedArgs } from "../command.js";
-import { fetchMembers, getAliveMemberNames } from "../rpc-requests.js";
+import { fetchGossipMembers, getAliveMemberNames } from "../rpc-requests.js";
 
 export const balancerQueryFlags = defineFlags({
   "-node NAME...": { value: "member", help: "Contact only the balancers on the specified member." },
@@ -32,7 +32,9 @@ export async function queryBalancers(
   payload: string,
 ): Promise<BalancerResponses> {
   const nodes = args.strings("node");
-  const balancers = (await fetchMembers(agent)).filter(({ tags }) => tags.has(balancerTagName));
+  const balancers = (await fetchGossipMembers(agent)).filter(({ tags }) =>
+    tags.has(balancerTagName),
+  );
   const expected = getAliveMemberNames(balancers).filter(
     (node) => nodes.length === 0 || nodes.includes(node),
   );

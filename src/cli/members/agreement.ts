@@ -18,7 +18,7 @@ import {
 import type { RpcClient } from "../../rpc/client.js";
 import type { QueryRequest } from "../../rpc/query-members.js";
 import {
-  fetchMembers,
+  fetchGossipMembers,
   fetchNodeName,
   getAliveMemberNames,
   sendBuiltinQuery,
@@ -120,7 +120,7 @@ export async function agreesAboutMember(
 
 /** Runs one comparison. `viewChanged` is true if a view changed in the meantime. */
 async function compareOnce(agent: RpcClient, node: string) {
-  const members = await fetchMembers(agent);
+  const members = await fetchGossipMembers(agent);
   const view = createMemberListDigest(members);
   const alive = getAliveMemberNames(members);
   const responses = await queryMemberListDigests(agent, { awaited: alive });

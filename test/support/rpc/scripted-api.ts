@@ -53,7 +53,8 @@ export class ScriptedApi implements RpcApi {
   }
 
   members(filter?: MemberFilter): readonly Member[] {
-    const isPlainList = filter?.ignorePool && filter.status === "";
+    const isPlainList =
+      filter?.ignorePool && filter.status === "" && filter.name === "" && filter.tags.size === 0;
     if (filter === undefined || isPlainList) return this.memberList;
     this.#recordCall(
       "membersFiltered",
