@@ -147,6 +147,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
     test.concurrent.each([
       [["query", "_serf_ping", "payload"]],
       [["query", "_serf_other"]],
+      [["query", "-format=yaml", "load"]],
       [["query", "-relay-factor=256", "load"]],
       [["query", "-relay-factor=-1", "load"]],
       [["query", "-timeout=5", "load"]],
@@ -156,18 +157,13 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       await expectSameOutput(args);
     });
 
-    test.for([
-      { flag: "-tag=nonsense", stdout: "Error: Invalid tag: 'nonsense'\n", fix: "KEY=VALUE" },
-      { flag: "-format=yaml", stdout: "Invalid format: yaml\n", fix: "text, json" },
-    ])(
-      "$flag prints the same error on stdout, and gossipd adds the fix on stderr",
-      async ({ fix, flag, stdout }) => {
-        for (const { client, result } of await matrix.runConcurrently(["query", flag, "load"])) {
-          expect(result).toMatchObject({ code: 1, stdout });
-          expect(result.stderr.includes(fix)).toBe(client === "gossipd");
-        }
-      },
-    );
+    test("an invalid tag filter prints the same error on stdout, and gossipd adds the fix on stderr", async () => {
+      const results = await matrix.runConcurrently(["query", "-tag=nonsense", "load"]);
+      for (const { client, result } of results) {
+        expect(result).toMatchObject({ code: 1, stdout: "Error: Invalid tag: 'nonsense'\n" });
+        expect(result.stderr.includes("KEY=VALUE")).toBe(client === "gossipd");
+      }
+    });
 
     describe("queries that run until their timeout", () => {
       const commands = [

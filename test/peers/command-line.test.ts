@@ -132,6 +132,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
     [["members", "-role=db"]],
     [["members", "-format=json", "-name=gossipd"]],
     [["members", "-format", "json", "-status", "nothing"]],
+    [["members", "-format=yaml"]],
     [["members", "-detailed=false"]],
     [["tags", "-set", "new=1"]],
     [["tags", "-set", "new=2=3", "-delete", "absent"]],
@@ -144,17 +145,13 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
     expectSameOutput(await runSequentially(args));
   });
 
-  const tagError = "Error: Invalid tag: 'nonsense'\n";
-
   test.each([
-    [["members", "-tag", "nonsense"], tagError],
-    [["tags", "-set", "nonsense"], tagError],
-    [["query", "-tag=nonsense", "load"], tagError],
-    [["members", "-format=yaml"], 'Encoding error: Invalid output format "yaml"\n'],
-    [["query", "-format=yaml", "load"], "Invalid format: yaml\n"],
-  ])("%j prints the same error on stdout for every client and agent", async (args, stdout) => {
+    [["members", "-tag", "nonsense"]],
+    [["tags", "-set", "nonsense"]],
+    [["query", "-tag=nonsense", "load"]],
+  ])("%j prints the same error on stdout for every client and agent", async (args) => {
     for (const result of (await runSequentially(args)).values())
-      expect(result).toMatchObject({ code: 1, stdout });
+      expect(result).toMatchObject({ code: 1, stdout: "Error: Invalid tag: 'nonsense'\n" });
   });
 
   const long = "x".repeat(1_100);
@@ -168,6 +165,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
     [["query", "_serf_ping", "x"]],
     [["query", "_serf_list-keys"]],
     [["query", "load", long]],
+    [["query", "-format=yaml", "load"]],
     [["query", "-relay-factor=256", "load"]],
     [["keys", "-install=MDEyMzQ1Njc4OWFiY2RlRg=="]],
     [["keys", "-list"]],
