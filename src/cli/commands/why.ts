@@ -10,7 +10,7 @@ import { suggestClosestName } from "../argv.js";
 import { type CliCommand, defineFlags } from "../command.js";
 import { escapeControlsAndWhitespace, outputFormatFlag, parseOutputFormat } from "../output.js";
 import { rpcFlags, runUntilInterrupted, withAgentConnection } from "../rpc-options.js";
-import { fetchMembers, getAliveMemberNames } from "../rpc-requests.js";
+import { fetchGossipMembers, getAliveMemberNames } from "../rpc-requests.js";
 import { collectMemberHistories } from "../why/collect-reports.js";
 import { formatMemberIncidentReport, type MemberIncidentReport } from "../why/report.js";
 
@@ -70,7 +70,7 @@ async function fetchWhyReport(
   node: string,
   since: Millis,
 ): Promise<MemberIncidentReport> {
-  const members = await fetchMembers(agent);
+  const members = await fetchGossipMembers(agent);
   const responses = await withErrorPrefixAsync("Error sending query", () =>
     collectMemberHistories(agent, getAliveMemberNames(members), node, since),
   );
