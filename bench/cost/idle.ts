@@ -6,12 +6,13 @@ import { pause } from "../../test/support/harness/waiting.js";
 import { type Host, Network } from "../../test/traffic/support/network.js";
 import { readCpuMillis, readMemory } from "../peers/proc.js";
 import { median } from "../statistics.js";
+import { BareSite } from "./bare-site.js";
 import { install } from "./installation.js";
 import { ReadmeSite } from "./readme-site.js";
 
 export const idleUsage = `  idle [--node 24] [--seconds 120]
       Measure the CPU time of idle agents beside Serf's, also on hosts with 500 interfaces, and
-      as web servers behind the README's HAProxy.
+      as web servers behind the README's HAProxy, beside bare Node.js with the same traffic.
 `;
 
 const clusterSize = 5;
@@ -28,7 +29,8 @@ interface Row {
 /**
  * Runs a cluster of each program at the same time, with a network namespace for each agent. In each
  * cluster, two of the five hosts have as many interfaces as a container host. Each installation of
- * gossipd also runs the README's site, as a second cluster of the same size.
+ * gossipd also runs the README's site, as a second cluster of the same size. Its Node.js runs a
+ * bare copy of that site as a third.
  */
 export async function benchIdle(args: readonly string[]): Promise<void> {
   const { values } = parseArgs({
@@ -44,18 +46,26 @@ export async function benchIdle(args: readonly string[]): Promise<void> {
   const archive = await install(values.node, "image");
   process.on("exit", () => archive.remove());
   const installations = [
-    { title: `npm package (Node.js ${process.versions.node})`, program: gossipdBin },
-    { title: `archive (Node.js ${values.node})`, program: archive.gossipd },
+    {
+      title: `npm package (Node.js ${process.versions.node})`,
+      program: gossipdBin,
+      node: process.execPath,
+    },
+    { title: `archive (Node.js ${values.node})`, program: archive.gossipd, node: archive.node },
   ];
   const rows = await startCluster("Serf", "serf");
-  const sites: ReadmeSite[] = [];
+  const sites: (ReadmeSite | BareSite)[] = [];
   try {
-    for (const { program, title } of installations) {
+    for (const { node, program, title } of installations) {
       rows.push(...(await startCluster(title, program)));
       const site = new ReadmeSite(createNetwork());
       sites.push(site);
       const agents = await site.start(program);
       rows.push({ title: `${title}, README's web server`, agents, baseline: title });
+      const bareSite = new BareSite(createNetwork());
+      sites.push(bareSite);
+      const bareServers = await bareSite.start(node);
+      rows.push({ title: `${title}, bare Node.js server`, agents: bareServers, baseline: title });
     }
     await pause(warmUpMillis);
     const results = await Promise.all(rows.map((row) => measure(row, seconds)));

@@ -1,6 +1,6 @@
 import { execFileSync } from "node:child_process";
 import { parseArgs } from "node:util";
-import { type AgentKind, gossipPort, rpcPort } from "../../test/support/harness/agent-process.js";
+import { type AgentKind, rpcPort } from "../../test/support/harness/agent-process.js";
 import { freshNet } from "../../test/support/harness/loopback.js";
 import { exitOnSignals, ManagedProcess } from "../../test/support/harness/managed-process.js";
 import { eventually, pause } from "../../test/support/harness/waiting.js";
@@ -12,6 +12,7 @@ import { readCpuMillis, readMemory } from "../peers/proc.js";
 import { measureConvergence } from "../peers/scenarios/converge.js";
 import { formatNumber } from "../peers/tables.js";
 import { median } from "../statistics.js";
+import { bareClient, bareNode } from "./bare-node.js";
 import { type Installation, install } from "./installation.js";
 
 export const costUsage = `  cost [--install image|npm] [--node 24] [--rounds 5] [--minutes 1,5,20]
@@ -26,19 +27,6 @@ const clusterSize = 10;
 
 /** Time after a mass join by which temporary allocations have been released. */
 const settleMillis = 15_000;
-
-/**
- * Opens an agent's sockets and does nothing else. This is the baseline for any agent on Node.js.
- */
-const bareNode = `const [ip] = process.argv.slice(1);
-require("node:dgram").createSocket("udp4").bind(${gossipPort}, ip);
-for (const port of [${gossipPort}, ${rpcPort}]) require("node:net").createServer().listen(port, ip);`;
-
-/** Opens a connection and prints a line. This is the baseline for any CLI client on Node.js. */
-const bareClient = `const socket = require("node:net").connect(${rpcPort}, "127.0.0.1", () => {
-  process.stdout.write("\\n");
-  socket.destroy();
-});`;
 
 interface Options {
   readonly rounds: number;
