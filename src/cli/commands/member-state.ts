@@ -177,7 +177,7 @@ async function warnIfUnselected(
   // The drain is complete, so a failure of this check must not change the exit code.
   if (!(await confirmNoPoolSelects(agent, node, acks).catch(ignoreOperatorError))) return;
   const name = escapeControlCharacters(node);
-  // Without -no-wait, `ready` would wait in vain for the member to enter rotation.
+  // Without -no-wait, `ready` would time out waiting for the member to enter rotation.
   printHints(terminal, [
     `Warning: no pool selects ${name}. If you meant another member, run "gossipd ready -no-wait ${name}" and repeat the command with that member's name.`,
   ]);

@@ -22,6 +22,7 @@ test.for([
   "wait -timeout=0 -members=1",
   "wait -timeout=0 -agree",
   "members -agree",
+  "why lb",
   "lb pause -timeout=100ms",
   "query -early -timeout=100ms load",
 ])("%s asks only for the gossip members", async (line) => {
