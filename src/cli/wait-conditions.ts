@@ -10,7 +10,7 @@ import type { RpcClient } from "../rpc/client.js";
 import { createMemberListDigest, queryMemberListDigests } from "./members/agreement.js";
 import { diffMemberLists } from "./members/changes.js";
 import { escapeControlCharacters, escapeControlsAndWhitespace } from "./output.js";
-import { fetchGossipMembers, fetchMembers, getAliveMemberNames } from "./rpc-requests.js";
+import { fetchGossipMembers, type fetchMembers, getAliveMemberNames } from "./rpc-requests.js";
 
 /**
  * A condition for `gossipd wait`. Each call evaluates it once, and rejects with `OperatorError` if
@@ -26,18 +26,13 @@ export interface WaitConditionState {
   readonly details?: readonly string[];
 }
 
-/**
- * Creates a condition that is met when at least, or exactly, `expected` members match `filter`. A script
- * of a handler pool counts the members that it would list, because gossip may report a departure only
- * after the script has finished.
- */
+/** Creates a condition that is met when at least, or exactly, `expected` members match `filter`. */
 export function createMemberCountCondition(
   filter: MemberFilter,
   expected: number,
   exactly: boolean,
-  isPoolScript: boolean,
+  listMembers: typeof fetchMembers,
 ): WaitCondition {
-  const listMembers = isPoolScript ? fetchMembers : fetchGossipMembers;
   return async (agent) => {
     const { length } = await listMembers(agent, filter);
     return judgeMemberCount(length, filter, expected, exactly);

@@ -18,6 +18,7 @@ import { printErrorAdvice } from "../error-advice.js";
 import { type AgentWatchState, watchAgent } from "../live/watch-agent.js";
 import { escapeControlCharacters } from "../output.js";
 import { connectAgentFromFlags, defineFlagsWithRpc, runUntilInterrupted } from "../rpc-options.js";
+import { fetchGossipMembers, fetchMembers } from "../rpc-requests.js";
 import { createServingCondition } from "../serving-wait-condition.js";
 import { StatusLine } from "../status-line.js";
 import {
@@ -74,7 +75,7 @@ export const waitCommand: CliCommand = {
   run: async (args, terminal) => {
     if (args.positionals.length > 0)
       throw new UsageError("The wait command takes no arguments. Specify conditions with flags.");
-    return await waitFor(parseConditions(args, terminal), args, terminal);
+    return await waitFor(parseConditions(args), args, terminal);
   },
 };
 
@@ -82,7 +83,7 @@ export const waitCommand: CliCommand = {
  * Builds the conditions from the flags. Throws `UsageError` if the flags are
  * invalid.
  */
-function parseConditions(args: ParsedArgs, { env }: Terminal): WaitCondition[] {
+function parseConditions(args: ParsedArgs): WaitCondition[] {
   const conditions: WaitCondition[] = [];
   const filter = parseMemberFilter(args);
   const expected = args.integer("members");
@@ -92,11 +93,13 @@ function parseConditions(args: ParsedArgs, { env }: Terminal): WaitCondition[] {
     throw new UsageError("-members must not be negative.");
   if (expected === undefined && exactly) throw new UsageError("-exactly requires -members.");
   const counted = { ...filter, status: filter.status === "" ? "alive" : filter.status };
-  const isPoolScript = env.SERF_POOL_SERVERS !== undefined;
+  // A script of a handler pool must count the members that it would list, because gossip may report a
+  // departure only after the script has finished. No such script can wait for its own pool to be in sync.
+  const listMembers = args.isEnabled("lb-applied") ? fetchGossipMembers : fetchMembers;
   if (args.isEnabled("serving"))
     conditions.push(createServingCondition(counted, expected ?? 1, exactly));
   else if (expected !== undefined || isFiltered)
-    conditions.push(createMemberCountCondition(counted, expected ?? 1, exactly, isPoolScript));
+    conditions.push(createMemberCountCondition(counted, expected ?? 1, exactly, listMembers));
   if (args.isEnabled("settled"))
     conditions.push(createMembershipSettledCondition(() => performance.now()));
   if (args.isEnabled("agree")) conditions.push(checkMemberListsConverged);

@@ -5,12 +5,12 @@ import { createMember } from "../../support/members.js";
 import { TestRpcServer } from "../../support/rpc/test-server.js";
 
 /** Runs a command, and returns whether it made a request that the agent can take for a script's listing. */
-async function listsAsScript(line: string, env: Record<string, string> = {}): Promise<boolean> {
+async function listsAsScript(line: string): Promise<boolean> {
   const agent = await TestRpcServer.start();
   agent.api.memberList = [createMember("lb", { tags: { balancer: "edge" } })];
   agent.api.onQuery = () => [{ kind: "done" }];
   const members = vi.spyOn(agent.api, "members");
-  const terminal = new FakeTerminal({ ...env, SERF_RPC_ADDR: `${agent.host}:${agent.port}` });
+  const terminal = new FakeTerminal({ SERF_RPC_ADDR: `${agent.host}:${agent.port}` });
   await runCommandLine(line.split(" "), terminal);
   expect(members).toHaveBeenCalled();
   return members.mock.calls.some(([filter]) => filter?.ignorePool !== true);
@@ -19,7 +19,6 @@ async function listsAsScript(line: string, env: Record<string, string> = {}): Pr
 test.for([
   "wait -timeout=0 -lb-applied",
   "wait -timeout=0 -lb-applied -name=lb",
-  "wait -timeout=0 -members=1",
   "wait -timeout=0 -agree",
   "members -agree",
   "why lb",
@@ -29,6 +28,6 @@ test.for([
   expect(await listsAsScript(line)).toBe(false);
 });
 
-test("wait -members counts the rotation in a script of a handler pool", async () => {
-  expect(await listsAsScript("wait -timeout=0 -members=1", { SERF_POOL_SERVERS: "" })).toBe(true);
+test("wait -members lets the agent decide, so that a pool's script counts the rotation", async () => {
+  expect(await listsAsScript("wait -timeout=0 -members=1")).toBe(true);
 });
