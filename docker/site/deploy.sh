@@ -64,13 +64,13 @@ report_stop() {
     '137 false ' | '137 false clean=true'*)
       echo "Unclean stop: Docker killed it before the agent had finished. Raise stop_grace_period." ;;
     *application=bypassed)
-      echo "Unclean stop: a wrapper such as npm did not pass the stop signal on. Start the server directly in CMD." ;;
+      echo "Unclean stop: the main process did not pass the stop signal on. Start the server directly, not through npm or a shell." ;;
     *application=aborted) echo "Unclean stop: a second stop signal killed the application." ;;
     *application=not-running) echo "Unclean stop: the application had exited before it was asked to. See its log." ;;
     *drain=timed-out*)
       echo "Unclean stop: requests were still open after the drain. Raise GOSSIPD_DRAIN_TIMEOUT."
       echo "  A WebSocket or another endless stream looks the same, and causes this warning on every deploy." ;;
-    *drain=unconfirmed* | *drain=no-balancer* | *drain=skipped*)
+    *drain=unconfirmed* | *drain=no-balancer*)
       echo "Unclean stop: a balancer did not confirm the drain. See the warnings in the log." ;;
     *application=killed) echo "Unclean stop: the application was killed during its shutdown. Raise GOSSIPD_STOP_TIMEOUT." ;;
     *clean=true*) echo "Clean stop." && return ;;

@@ -101,8 +101,7 @@ export class ApplicationProcess {
   #group: number | undefined;
   #isStopping = false;
   #hasMainExited = false;
-  /** The stop signal, if it was sent to the main process only. */
-  #mainOnlySignal: NodeJS.Signals | undefined;
+  #sentStop: { readonly signal: NodeJS.Signals; readonly isMainOnly: boolean } | undefined;
   #killedAt = Number.POSITIVE_INFINITY;
 
   constructor(launch: ApplicationLaunchSpec, watchdog: Watchdog) {
@@ -115,6 +114,11 @@ export class ApplicationProcess {
   /** The PID of the main process, or undefined if the application is not running. */
   get pid(): number | undefined {
     return this.#group;
+  }
+
+  /** The signal that {@link stop} has sent. For an interactive shell, it is not the one requested. */
+  get sentStopSignal(): NodeJS.Signals | undefined {
+    return this.#sentStop?.signal;
   }
 
   /**
@@ -151,7 +155,7 @@ export class ApplicationProcess {
       const effectiveSignal =
         this.#isForeground && ignoresSignal(group, signal) ? "SIGHUP" : signal;
       const isMainOnly = this.#stopsMainOnly && !this.#hasMainExited;
-      if (isMainOnly) this.#mainOnlySignal = effectiveSignal;
+      this.#sentStop = { signal: effectiveSignal, isMainOnly };
       (isMainOnly ? signalProcess : signalGroup)(group, effectiveSignal);
       // A stopped process does not handle the signal until it is continued.
       signalGroup(group, "SIGCONT");
@@ -243,8 +247,7 @@ export class ApplicationProcess {
     this.#hasMainExited = true;
     if (this.#isGroupAlive()) {
       this.#orphaned.resolve();
-      if (this.#mainOnlySignal !== undefined)
-        void this.#terminateRemainder(exit, this.#mainOnlySignal);
+      if (this.#sentStop?.isMainOnly) void this.#terminateRemainder(exit, this.#sentStop.signal);
       this.stop("SIGTERM", orphanGrace);
     }
     const poll = (): void => {

@@ -75,7 +75,7 @@ const stopTimeoutRemedy =
   "for a slow shutdown, raise -stop-timeout and the container's grace period; if the application did not start to shut down, check that it handles the -stop-signal";
 
 const bypassRemedy =
-  'start the server directly instead of through npm or a shell, or end the wrapper script with "exec COMMAND"';
+  "if the main process is a wrapper such as npm or a shell, start the server directly or with exec; otherwise, make it handle the -stop-signal and stop its children";
 
 /**
  * Starts the application, restarts it according to the restart policy, and tracks its readiness.
@@ -96,7 +96,7 @@ export class Supervisor {
   /** Whether the main process has exited while its workers are still being terminated. */
   #isOrphaned = false;
   /** Set when the stop starts. The first problem that occurs decides the outcome. */
-  #stop: { readonly signal: NodeJS.Signals; outcome: StopOutcome } | undefined;
+  #stop: { signal: NodeJS.Signals; outcome: StopOutcome } | undefined;
   #lastExit: ApplicationExit | undefined;
   #exitedAt: Instant = 0;
   /** Time of the next restart. Only set during backoff. */
@@ -209,7 +209,7 @@ export class Supervisor {
     this.#recordStopProblem("bypassed");
     this.#host.log.warn(
       { remedy: bypassRemedy },
-      "stop signal killed the main process without reaching the server; sending SIGTERM to all remaining processes",
+      "stop signal killed the main process before it stopped its children; sending SIGTERM to all of them",
     );
   }
 
@@ -277,6 +277,8 @@ export class Supervisor {
 
   #onExited(exit: ApplicationExit): void {
     this.#cancelTimer();
+    if (this.#stop !== undefined)
+      this.#stop.signal = this.#application?.sentStopSignal ?? this.#stop.signal;
     this.#application = undefined;
     const status = toShellStatus(exit);
     this.#lastExit = exit;

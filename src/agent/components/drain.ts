@@ -29,6 +29,9 @@ import { type DrainOutcome, judgeDrain } from "./stop-report.js";
  */
 const closeTimeout: Millis = seconds(1);
 
+const absentBalancerRemedy =
+  "restart that agent, or remove it with gossipd force-leave -prune if its proxy is gone";
+
 export interface DrainCoordinatorDeps {
   readonly log: StructuredLogger;
   readonly serf: Pick<Serf, "local" | "members" | "query">;
@@ -57,7 +60,7 @@ export class DrainCoordinator {
    */
   readonly #acknowledgement = lazyImport(() => import("../../lb/cluster/shutdown-drain.js"));
   #cancelWait: () => void = () => {};
-  #outcome: DrainOutcome = "skipped";
+  #outcome: DrainOutcome | undefined;
 
   constructor(context: DrainCoordinatorDeps) {
     this.#context = context;
@@ -66,9 +69,9 @@ export class DrainCoordinator {
     this.#acknowledgement.catch(() => {});
   }
 
-  /** How the drain has ended. One that is still in progress is unconfirmed. */
+  /** How the drain has ended. One that was skipped, failed or is still in progress is unconfirmed. */
   get outcome(): DrainOutcome {
-    return this.#outcome;
+    return this.#outcome ?? (this.#findBalancers().length > 0 ? "unconfirmed" : "no-balancer");
   }
 
   /** Resolves when all balancers have removed the member, or after `drain_timeout`. */
@@ -78,7 +81,6 @@ export class DrainCoordinator {
     // A member with a supervised application advertises `draining` even if there are no balancers.
     if (app !== undefined) this.#setDrainingTag();
     if (timeout <= 0) return;
-    this.#outcome = "unconfirmed";
     let acks: readonly BalancerDrainAck[] | undefined = [];
     const balancers = this.#findBalancers().map(({ name }) => name);
     if (balancers.length > 0) {
@@ -91,7 +93,7 @@ export class DrainCoordinator {
       .filter(({ status, tags }) => status !== "alive" && listBalancerNames(tags).length > 0);
     for (const { name: member, status } of absentBalancers) {
       log.warn(
-        { member, status },
+        { member, status, remedy: absentBalancerRemedy },
         "load balancer cannot drain this member because its agent is not running",
       );
       this.warnings.push(

@@ -10,11 +10,10 @@ import type { ApplicationStop } from "../../supervise/supervisor.js";
  *
  * - `confirmed`: every balancer reported that no request can reach the member.
  * - `timed-out`: requests were open at the deadline.
- * - `unconfirmed`: a balancer may still have sent requests, or could not be asked.
+ * - `unconfirmed`: a balancer may still have sent requests, or was not asked.
  * - `no-balancer`: the agent knew of no balancer.
- * - `skipped`: draining is disabled, or the agent stopped without leaving.
  */
-export type DrainOutcome = "confirmed" | "timed-out" | "unconfirmed" | "no-balancer" | "skipped";
+export type DrainOutcome = "confirmed" | "timed-out" | "unconfirmed" | "no-balancer";
 
 /**
  * Summarizes the balancers' final responses. `hasAbsentBalancer` is true if a balancer's agent is not

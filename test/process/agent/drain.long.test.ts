@@ -142,7 +142,7 @@ test.for([
     const lines = getOutputLines(agent);
     const at = lines.indexOf("==> Gracefully shutting down agent...");
     const warning =
-      "    TIME [WARN] agent: load balancer cannot drain this member because its agent is not running member=lb status=failed";
+      '    TIME [WARN] agent: load balancer cannot drain this member because its agent is not running member=lb status=failed remedy="restart that agent, or remove it with gossipd force-leave -prune if its proxy is gone"';
     const expected = [
       ...(flags.length === 0 ? [warning] : []),
       "    TIME [INFO] agent: requesting graceful leave from Serf",

@@ -32,7 +32,7 @@ test.for([
   ["out", "60s", "INFO clean=true drain=confirmed"],
   ["draining", "5s", "WARN clean=false drain=timed-out"],
   ["serving", "1s", "WARN clean=false drain=unconfirmed"],
-  ["serving", "0", "INFO clean=true drain=skipped"],
+  ["serving", "0", "WARN clean=false drain=unconfirmed"],
 ])(
   "if the balancer says %s during a drain of %s, reports %s",
   async ([state, timeout, report], { peer, script }) => {
@@ -55,6 +55,20 @@ test("reports an unconfirmed drain if the balancer's agent has left", async ({ p
   proc.signal("SIGTERM");
   await proc.exited;
   expect(listReports(proc.stderr)).toEqual([expect.stringContaining("drain=unconfirmed")]);
+});
+
+test("reports a clean stop once a departed balancer has been pruned", async ({ peer, script }) => {
+  const balancer = await peer(balancerFlags("out"));
+  const proc = script(server, { flags: [`-join=${balancer.ip}`] });
+  await waitUntilJoined(proc);
+  balancer.signal("SIGINT");
+  await balancer.exited;
+  await proc.waitForOutput("EventMemberLeave: peer");
+  expect(await proc.cli("force-leave", "-prune", "peer")).toMatchObject({ code: 0 });
+  await proc.waitForOutput("EventMemberReap");
+  proc.signal("SIGTERM");
+  await proc.exited;
+  expect(listReports(proc.stderr)).toEqual([expect.stringContaining("clean=true")]);
 });
 
 test("reports a second signal during the drain", async ({ peer, script }) => {
@@ -129,7 +143,7 @@ test.for([
   proc.signal("SIGTERM");
   await proc.exited;
   expect(listReports(proc.stderr)).toEqual([expect.stringContaining(`application=${outcome}`)]);
-  const advisesExec = /\[WARN\].* remedy="start the server directly.*exec/.test(proc.stderr);
+  const advisesExec = /\[WARN\].* remedy=".*start the server directly.*exec/.test(proc.stderr);
   expect(advisesExec).toBe(outcome === "bypassed");
 });
 

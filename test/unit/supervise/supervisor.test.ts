@@ -18,6 +18,7 @@ class FakeApplication implements SupervisedApplication {
   readonly bypassed: Promise<void>;
   readonly ended: Promise<ApplicationExit>;
   readonly received: string[] = [];
+  sentStopSignal: NodeJS.Signals | undefined;
   exit: (exit: ApplicationExit) => void = () => {};
   orphanWorkers: () => void = () => {};
   bypassServer: () => void = () => {};
@@ -442,6 +443,14 @@ test.for([
   harness.supervisor.stop(signal, 1_000);
   await harness.exit(exit);
   expect(harness.supervisor.stopResult?.hasExpectedStatus).toBe(isExpected);
+});
+
+test("expects the status of the signal that an interactive shell got instead", async () => {
+  const harness = await new Harness("no").start();
+  harness.supervisor.stop("SIGTERM", 1_000);
+  harness.app.sentStopSignal = "SIGHUP";
+  await harness.exit({ kind: "exited", status: 129 });
+  expect(harness.supervisor.stopResult?.hasExpectedStatus).toBe(true);
 });
 
 test("does not mark an application as ready if it is stopped while it is spawned", async () => {

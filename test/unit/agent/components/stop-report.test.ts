@@ -26,7 +26,6 @@ test.for([
 test.for([
   ["confirmed", "exited", true, "info"],
   ["no-balancer", "exited", true, "info"],
-  ["skipped", "exited", true, "info"],
   ["timed-out", "exited", true, "warn"],
   ["unconfirmed", "exited", true, "warn"],
   ["confirmed", "exited", false, "warn"],
