@@ -4,9 +4,9 @@
 #
 # Usage: [START_TIMEOUT=SECONDS] ./deploy.sh
 #
-# START_TIMEOUT is how long the new containers may take to serve (default 60). Run one deploy at a time.
+# START_TIMEOUT is how long the new containers may take to serve (default 60). Changes in balancer/ are not deployed.
 # Exit status: 0 if all is well, 1 if nothing was deployed, 2 if the release was deployed but a stop was
-# unclean or could not be checked.
+# unclean or could not be checked, or the release has crashed since.
 set -eu
 cd "$(dirname "$0")"
 exec </dev/null
@@ -48,7 +48,7 @@ stop_containers() {
 remove_container() {
   log=logs/$(date +%Y%m%d-%H%M%S)-$1.log
   docker logs "$1" >"$log" 2>&1 || echo "deploy.sh: cannot save the log of $1 in $log" >&2
-  docker rm "$1" >/dev/null
+  docker rm "$1" >/dev/null || result=2
 }
 
 # Prints how a container stopped, and fails unless that was clean. The agent's report is a line of its log,
@@ -71,7 +71,8 @@ report_stop() {
       echo "Unclean stop: requests were still open after the drain. Raise GOSSIPD_DRAIN_TIMEOUT."
       echo "  A WebSocket or another endless stream looks the same, and causes this warning on every deploy." ;;
     *drain=unconfirmed* | *drain=no-balancer*)
-      echo "Unclean stop: a balancer did not confirm the drain. See the warnings in the log." ;;
+      echo "Unclean stop: a balancer did not confirm the drain. See the warnings in the log."
+      echo '  Running "gossipd members" in the balancer during a drain also causes this, without harm.' ;;
     *application=killed) echo "Unclean stop: the application was killed during its shutdown. Raise GOSSIPD_STOP_TIMEOUT." ;;
     *clean=true*) echo "Clean stop." && return ;;
     *clean=false*) echo "Unclean stop: the application failed during its shutdown. See its log." ;;
@@ -103,36 +104,54 @@ has_new_container_crashed() {
 }
 
 # Points the image's name at the running release again, so that "docker compose up" does not start the new one.
-# shellcheck disable=SC2317 # called by a trap
 roll_back() {
-  set +e
-  trap '' INT TERM HUP PIPE
   [ -z "$running_image" ] || docker tag "$running_image" "$image"
-  new=$(list_new_containers)
+  echo "Rolling back" >&2
+  new=${new:-$(list_new_containers)}
   stop_containers "$new"
   for id in $new; do
     remove_container "$id"
     echo "Removed the new container $id. Log: $log" >&2
   done
   # The end of the last log, without the agent's routine lines, usually shows the cause.
-  [ -z "$new" ] || awk '/reason/ || !/\[INFO\]|"level":"info"|^==>/' "$log" | tail -n 25 >&2
-  fail "nothing was deployed: $failure"
+  [ -z "$new" ] || awk '/application/ || !/\[INFO\]|"level":"info"|^==>/' "$log" | tail -n 25 >&2
+  echo "deploy.sh: nothing was deployed: $failure" >&2
 }
 
-trap 'exit 1' EXIT INT TERM HUP
+# Runs at every exit, also after an error or a signal. The phase decides the exit status.
+finish() {
+  set +e
+  trap '' INT TERM HUP PIPE
+  case $phase in
+    preparing) result=1 ;;
+    starting) roll_back; result=1 ;;
+    stopping) echo "deploy.sh: the release is deployed; the next deploy reports on the remaining old containers" >&2; result=2 ;;
+  esac
+  rm -f "$lock"
+  exit "$result"
+}
+
 [ $# = 0 ] || fail "expected no arguments (usage: [START_TIMEOUT=SECONDS] ./deploy.sh)"
 timeout=${START_TIMEOUT:-60}
 case ${timeout%s} in '' | 0* | *[!0-9]*) fail "START_TIMEOUT must be a number of seconds, not \"$timeout\"" ;; esac
+
+# Two deploys would remove each other's containers. A killed one leaves a link to a process that is gone.
+lock=logs/.deploy-pid
+mkdir -p logs
+if owner=$(readlink "$lock") && ! kill -0 "$owner" 2>/dev/null && [ ! -d "/proc/$owner" ]; then rm -f "$lock"; fi
+ln -s $$ "$lock" || fail "cannot create $lock; wait for the other deploy, or delete that file if none is running"
+phase=preparing result=0 new=
+trap finish EXIT
+trap 'failure=interrupted; exit 1' INT TERM HUP
+
 config=$(docker compose config)
 project=$(printf '%s\n' "$config" | sed -n 's/^name: //p' | tr -d '"')
 web_config=$(printf '%s\n' "$config" | awk '/^ ? ?[^ ]/ { is_web = /^  web:/ } is_web')
-replicas=$(printf '%s\n' "$web_config" | awk '/^    scale:|^      replicas:/ { count = $2 } END { print count ? count : 1 }')
+replicas=$(printf '%s\n' "$web_config" | sed -n 's/^    scale: //p; s/^      replicas: //p' | tail -n 1)
+[ "${replicas:-0}" -gt 0 ] || fail "compose.yaml: set the web service's scale to at least 1"
 image=$(printf '%s\n' "$web_config" | sed -n 's/^    image: //p')
 image=${image:-$project-web}
-docker compose exec -T balancer gossipd members >/dev/null ||
-  fail "the balancer is not running; start the site with: docker compose up -d --build"
-mkdir -p logs
-result=0
+docker compose exec -T balancer true || fail "the balancer is not running; start it with: docker compose up -d balancer"
 
 # After an interrupted deploy, the oldest container that is not on its way out has the release to keep.
 running_image=$(docker image inspect --format '{{.Id}}' "$image" 2>/dev/null) || running_image=
@@ -144,15 +163,13 @@ done
 retire_containers "$(list_containers --filter status=exited --filter status=created --filter status=dead)"
 
 old=$(list_containers)
-trap roll_back EXIT
-trap 'failure=interrupted; exit 1' INT TERM HUP
-failure="the build failed"
+phase=starting failure="the build failed"
 docker compose build web
 failure="the new containers could not be started"
 docker compose up -d --no-deps --no-recreate --scale "web=$(($(echo "$old" | wc -w) + replicas))" web
 new=$(list_new_containers)
 
-echo "Waiting for the new containers to serve"
+echo "Waiting up to ${timeout%s} s for the new containers to serve"
 names=$(echo "$new" | paste -s -d '|' -)
 deadline=$(($(date +%s) + ${timeout%s}))
 while :; do
@@ -161,23 +178,22 @@ while :; do
   failure="a new container crashed"
   ! has_new_container_crashed || exit 1
   [ "$is_serving" = false ] || break
-  failure="the new containers did not serve within ${timeout%s} s (START_TIMEOUT): $progress"
+  failure="the new containers did not serve within ${timeout%s} s: ${progress#Timed out*: }
+Check the ports and the path in web/Dockerfile, and that the application listens on all interfaces. For a slow start, raise START_TIMEOUT."
   [ "$(date +%s)" -lt "$deadline" ] || exit 1
 done
 
-trap 'echo "deploy.sh: the new release is deployed; the next deploy reports on the remaining old containers" >&2; exit 2' EXIT
+phase=stopping
 echo "Draining and stopping the old containers"
 stop_containers "$old"
 retire_containers "$old"
-trap - EXIT
 
 if has_new_container_crashed; then
-  echo "The new release is deployed, but has crashed since. See: docker compose logs web" >&2
-  exit 2
-fi
-if [ "$result" = 0 ]; then
+  echo 'The release is deployed, but has crashed since. Read "docker compose logs web", and deploy a fix or the previous source.' >&2
+  result=2
+elif [ "$result" = 0 ]; then
   echo "Deployed."
 else
-  echo "Deployed, but not every stop was clean. A change applies to the containers that the next deploy starts." >&2
+  echo "Deployed, but not every stop was clean. If you change a setting, deploy again: running containers keep theirs." >&2
 fi
-exit "$result"
+phase=finished

@@ -96,6 +96,7 @@ describe("an unclean stop", options, () => {
       shutdownMillis: 0,
       prepare(copy) {
         copy.write("web/package.json", JSON.stringify({ scripts: { start: "node server.js" } }));
+        copy.write("web/package-lock.json", JSON.stringify({ lockfileVersion: 3, packages: {} }));
         copy.edit("web/Dockerfile", '"node", "server.js"', '"npm", "start"');
       },
     });
@@ -151,7 +152,11 @@ describe("a broken release", options, () => {
     await expectRolledBack(timeout, "the new containers did not serve within 3 s");
 
     const deploy = site.startDeploy({ START_TIMEOUT: "86400" });
-    await timeUntil("the deploy waits", () => deploy.stdout.includes("Waiting for"));
+    await timeUntil("the deploy waits", () => deploy.stdout.includes("Waiting up to"));
+    expect(await site.deploy()).toEqual({
+      status: 1,
+      output: expect.stringContaining("wait for the other deploy"),
+    });
     signalGroup(deploy.pid, "SIGINT");
     const status = await deploy.exited;
     await expectRolledBack({ status, output: deploy.combinedOutput }, "interrupted");
@@ -165,6 +170,23 @@ describe("a broken release", options, () => {
 });
 
 describe("the deploy after an interrupted one", options, () => {
+  test("keeps the working image if the first was killed with a broken release", async (context) => {
+    const site = await Site.start(context);
+    const [working] = await site.project.containers("web");
+    site.write("web/server.js", idleRelease);
+    const first = site.startDeploy({ START_TIMEOUT: "86400" });
+    await timeUntil("the deploy waits", () => first.stdout.includes("Waiting up to"));
+    await first.kill();
+
+    const { output, status } = await site.deploy({ START_TIMEOUT: "1" });
+
+    expect(status, output).toBe(1);
+    expect(output).toContain("did not serve within 1 s");
+    expect(await docker("inspect", "--format", "{{.Id}}", `${site.project.name}-web`)).toBe(
+      await docker("inspect", "--format", "{{.Image}}", working),
+    );
+  });
+
   test("lets draining containers finish, and ends with the configured replicas", async (context) => {
     const site = await Site.start(context, { shutdownMillis: 0 });
     const old = await site.project.containers("web");

@@ -4,7 +4,7 @@ COPY --from=gossipd /usr/local/lib/gossipd /usr/local/lib/gossipd
 
 WORKDIR /app
 COPY --chown=nobody . .
-RUN if [ -f package-lock.json ]; then npm ci --omit=dev; fi
+RUN if [ -f package.json ]; then npm ci --omit=dev; fi
 
 # The application's port appears in both lines. The check runs every second, so its path must be cheap.
 ENV GOSSIPD_TAGS=role=web,port=8080

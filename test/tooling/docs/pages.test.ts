@@ -73,7 +73,7 @@ test("the site's update.sh is the README's", () => {
 
 test("the site's haproxy.cfg is the tutorial's, apart from comments and timeout server", () => {
   const settings = readHereDocument("docs/tutorial.md", "haproxy.cfg");
-  expect(readDocPage("docker/site/balancer/haproxy.cfg").replaceAll(/ +#.*/g, "")).toBe(
+  expect(readDocPage("docker/site/balancer/haproxy.cfg").replaceAll(/^#.*\n| +#.*/gm, "")).toBe(
     settings.replace("timeout server 30s", "timeout server 35s"),
   );
 });
