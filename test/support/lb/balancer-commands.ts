@@ -23,11 +23,11 @@ export class BalancerCommands {
 
   /** `gossipd wait -lb-applied -timeout 0`, with `-name` if `name` is given. */
   wait(name = "") {
-    const members = async (filter?: { name: string }) =>
+    const gossipMembers = async (filter?: { name: string }) =>
       [this.#host, ...(this.#harnesses[0]?.members.values() ?? [])]
         .filter((member) => !filter?.name || member.name === filter.name)
         .map((member) => ({ ...member, address: { ip: new Uint8Array(4), port: 7946 } }));
-    const agent = { members, query: this.#query } as unknown as RpcClient;
+    const agent = { gossipMembers, query: this.#query } as unknown as RpcClient;
     return checkBalancersInSync(agent, { name, status: "", tags: new Map() });
   }
 
