@@ -13,12 +13,18 @@ const samples = ["handlers", "docker"].flatMap((directory) =>
     .map((name) => join(directory, name)),
 );
 
+/** The site's backend is in a second file, which its script writes. */
+function listHaproxyFiles(file: string): string[] {
+  const isSite = file.endsWith("docker/site/balancer/haproxy.cfg");
+  return isSite ? [file, join(import.meta.dirname, "empty-backend.cfg")] : [file];
+}
+
 /** How to run each validator, and which of its messages are expected. */
 const validators = {
   haproxy: {
     names: /haproxy\.cfg$/,
     codes: [0],
-    args: (file: string) => ["-c", "-f", file],
+    args: (file: string) => ["-c", ...listHaproxyFiles(file).flatMap((path) => ["-f", path])],
     // The server state file exists only during a reload.
     expected: /Can't open global server state file|^Warnings were found/,
   },
