@@ -71,12 +71,14 @@ export class DrainCoordinator {
 
   /** How the drain has ended. One that was skipped, failed or is still in progress is unconfirmed. */
   get outcome(): DrainOutcome {
-    return this.#outcome ?? (this.#findBalancers().length > 0 ? "unconfirmed" : "no-balancer");
+    if (this.#outcome !== undefined) return this.#outcome;
+    const hasBalancer = this.#findBalancers().length > 0 || this.#findAbsentBalancers().length > 0;
+    return hasBalancer ? "unconfirmed" : "no-balancer";
   }
 
   /** Resolves when all balancers have removed the member, or after `drain_timeout`. */
   async start(): Promise<void> {
-    const { app, liveSettings, log, serf } = this.#context;
+    const { app, liveSettings, log } = this.#context;
     const timeout = liveSettings.settings.drainTimeout;
     // A member with a supervised application advertises `draining` even if there are no balancers.
     if (app !== undefined) this.#setDrainingTag();
@@ -88,9 +90,7 @@ export class DrainCoordinator {
       this.#setDrainingTag();
       acks = await this.#drain(timeout);
     }
-    const absentBalancers = serf
-      .members()
-      .filter(({ status, tags }) => status !== "alive" && listBalancerNames(tags).length > 0);
+    const absentBalancers = this.#findAbsentBalancers();
     for (const { name: member, status } of absentBalancers) {
       log.warn(
         { member, status, remedy: absentBalancerRemedy },
@@ -178,6 +178,13 @@ export class DrainCoordinator {
       .members()
       .filter(({ status, tags }) => status === "alive" && (tags.get(balancerTagName) ?? "") !== "")
       .filter(({ name }) => name !== serf.local.name || lbComponent.routesToSelf);
+  }
+
+  /** Returns the balancers whose agent is not running. Their proxies may still send requests. */
+  #findAbsentBalancers() {
+    return this.#context.serf
+      .members()
+      .filter(({ status, tags }) => status !== "alive" && listBalancerNames(tags).length > 0);
   }
 
   async #waitForAcks(timeout: Millis): Promise<readonly BalancerDrainAck[]> {

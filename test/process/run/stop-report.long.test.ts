@@ -46,15 +46,28 @@ test.for([
   },
 );
 
-test("reports an unconfirmed drain if the balancer's agent has left", async ({ peer, script }) => {
-  const balancer = await peer(balancerFlags("out"));
-  const proc = script(server, { flags: [`-retry-join=${balancer.ip}`] });
-  await waitUntilJoined(proc);
-  balancer.signal("SIGINT");
-  await proc.waitForOutput("EventMemberLeave: peer");
+test.for(["60s", "0"])(
+  "reports an unconfirmed drain of %s if the balancer's agent has left",
+  async (timeout, { peer, script }) => {
+    const balancer = await peer(balancerFlags("out"));
+    const proc = script(server, {
+      flags: [`-retry-join=${balancer.ip}`, `-drain-timeout=${timeout}`],
+    });
+    await waitUntilJoined(proc);
+    balancer.signal("SIGINT");
+    await proc.waitForOutput("EventMemberLeave: peer");
+    proc.signal("SIGTERM");
+    await proc.exited;
+    expect(listReports(proc.stderr)).toEqual([expect.stringContaining("drain=unconfirmed")]);
+  },
+);
+
+test("reports a clean stop of the only balancer, which skips its drain", async ({ script }) => {
+  const proc = script(server, { flags: ["-tag=balancer=edge", "-drain-timeout=0"] });
+  await proc.waitForOutput("serving\n");
   proc.signal("SIGTERM");
   await proc.exited;
-  expect(listReports(proc.stderr)).toEqual([expect.stringContaining("drain=unconfirmed")]);
+  expect(listReports(proc.stderr)).toEqual([expect.stringContaining("true drain=no-balancer")]);
 });
 
 test("reports a clean stop once a departed balancer has been pruned", async ({ peer, script }) => {
