@@ -5,6 +5,7 @@
 # Usage: [START_TIMEOUT=SECONDS] ./deploy.sh
 #
 # START_TIMEOUT is how long the new containers may take to serve (default 60). Changes in balancer/ are not deployed.
+# A lock prevents two deploys from this directory. If the site has several copies, deploy from one at a time.
 # Exit status: 0 if all is well, 1 if nothing was deployed, 2 if the release was deployed but a stop was
 # unclean or could not be checked, or the release has crashed since.
 set -eu
@@ -72,7 +73,7 @@ report_stop() {
       echo "  A WebSocket or another endless stream looks the same, and causes this warning on every deploy." ;;
     *drain=unconfirmed* | *drain=no-balancer*)
       echo "Unclean stop: a balancer did not confirm the drain. See the warnings in the log."
-      echo '  Running "gossipd members" in the balancer during a drain also causes this, without harm.' ;;
+      echo '  Running "gossipd members" or "gossipd wait -members" in the balancer during a drain also causes this, without harm.' ;;
     *application=killed) echo "Unclean stop: the application was killed during its shutdown. Raise GOSSIPD_STOP_TIMEOUT." ;;
     *clean=true*) echo "Clean stop." && return ;;
     *clean=false*) echo "Unclean stop: the application failed during its shutdown. See its log." ;;
@@ -107,7 +108,7 @@ has_new_container_crashed() {
 roll_back() {
   [ -z "$running_image" ] || docker tag "$running_image" "$image"
   echo "Rolling back" >&2
-  new=${new:-$(list_new_containers)}
+  [ "$phase" = building ] || new=${new:-$(list_new_containers)}
   stop_containers "$new"
   for id in $new; do
     remove_container "$id"
@@ -124,7 +125,7 @@ finish() {
   trap '' INT TERM HUP PIPE
   case $phase in
     preparing) result=1 ;;
-    starting) roll_back; result=1 ;;
+    building | starting) roll_back; result=1 ;;
     stopping) echo "deploy.sh: the release is deployed; the next deploy reports on the remaining old containers" >&2; result=2 ;;
   esac
   rm -f "$lock"
@@ -138,11 +139,12 @@ case ${timeout%s} in '' | 0* | *[!0-9]*) fail "START_TIMEOUT must be a number of
 # Two deploys would remove each other's containers. A killed one leaves a link to a process that is gone.
 lock=logs/.deploy-pid
 mkdir -p logs
+[ -w logs ] || fail "cannot write to $PWD/logs; make this user its owner"
 if owner=$(readlink "$lock") && ! kill -0 "$owner" 2>/dev/null && [ ! -d "/proc/$owner" ]; then rm -f "$lock"; fi
 ln -s $$ "$lock" || fail "cannot create $lock; wait for the other deploy, or delete that file if none is running"
 phase=preparing result=0 new=
 trap finish EXIT
-trap 'failure=interrupted; exit 1' INT TERM HUP
+trap 'failure=interrupted; exit 1' INT TERM HUP PIPE
 
 config=$(docker compose config)
 project=$(printf '%s\n' "$config" | sed -n 's/^name: //p' | tr -d '"')
@@ -162,10 +164,11 @@ done
 # Compose would start stopped containers again, with their old image.
 retire_containers "$(list_containers --filter status=exited --filter status=created --filter status=dead)"
 
-old=$(list_containers)
-phase=starting failure="the build failed"
+phase=building failure="the build failed"
 docker compose build web
-failure="the new containers could not be started"
+
+old=$(list_containers)
+phase=starting failure="the new containers could not be started"
 docker compose up -d --no-deps --no-recreate --scale "web=$(($(echo "$old" | wc -w) + replicas))" web
 new=$(list_new_containers)
 

@@ -169,6 +169,30 @@ describe("a broken release", options, () => {
   });
 });
 
+describe("an interrupted deploy", options, () => {
+  test("removes its containers if its output is closed, as when a connection drops", async (context) => {
+    const site = await Site.start(context);
+    const working = await site.project.containers("web");
+    // Without the build's progress, the first output follows the start of the new containers.
+    const script = "{ COMPOSE_PROGRESS=quiet ./deploy.sh 2>errors || echo $? >status; } | true";
+    await run("sh", ["-c", script], site.project.shellOptions);
+    expect(site.read("errors").match(/Removed the new container/g)).toHaveLength(2);
+    expect(site.read("status")).toBe("1\n");
+    expect(await site.project.containers("web")).toEqual(working);
+  });
+
+  test("keeps a container that someone else has started during its build", async (context) => {
+    const site = await Site.start(context);
+    site.edit("web/Dockerfile", "WORKDIR", "RUN sleep 600\nWORKDIR");
+    const deploy = site.startDeploy();
+    await timeUntil("the build runs", () => deploy.combinedOutput.includes("RUN sleep 600"));
+    await site.project.compose("up", "-d", "--no-recreate", "--scale", "web=3", "web");
+    signalGroup(deploy.pid, "SIGINT");
+    expect(await deploy.exited).toBe(1);
+    expect(await site.project.containers("web")).toHaveLength(3);
+  });
+});
+
 describe("the deploy after an interrupted one", options, () => {
   test("keeps the working image if the first was killed with a broken release", async (context) => {
     const site = await Site.start(context);

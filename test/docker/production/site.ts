@@ -71,13 +71,17 @@ export class Site {
     prepare?.(this);
   }
 
+  read(file: string): string {
+    return readFileSync(join(this.project.directory, file), "utf8");
+  }
+
   write(file: string, text: string): void {
     writeFileSync(join(this.project.directory, file), text);
   }
 
   /** Replaces text in one of the site's files. Throws if it is not found. */
   edit(file: string, search: string | RegExp, replacement: string): void {
-    const text = readFileSync(join(this.project.directory, file), "utf8");
+    const text = this.read(file);
     if (text.replace(search, "") === text) throw new Error(`${file} does not contain ${search}`);
     this.write(file, text.replace(search, replacement));
   }
