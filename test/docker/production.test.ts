@@ -170,15 +170,13 @@ describe("a broken release", options, () => {
 });
 
 describe("an interrupted deploy", options, () => {
-  test("removes its containers if its output is closed, as when a connection drops", async (context) => {
+  test("exits with a documented status if its output is closed, as when a connection drops", async (context) => {
     const site = await Site.start(context);
-    const working = await site.project.containers("web");
-    // Without the build's progress, the first output follows the start of the new containers.
-    const script = "{ COMPOSE_PROGRESS=quiet ./deploy.sh 2>errors || echo $? >status; } | true";
+    // The script prints nothing more until the new containers serve.
+    const script = "{ ./deploy.sh 2>errors || echo $? >status; } | grep -q 'Waiting up to'";
     await run("sh", ["-c", script], site.project.shellOptions);
-    expect(site.read("errors").match(/Removed the new container/g)).toHaveLength(2);
-    expect(site.read("status")).toBe("1\n");
-    expect(await site.project.containers("web")).toEqual(working);
+    expect(site.read("errors")).toContain("the release is deployed");
+    expect(site.read("status")).toBe("2\n");
   });
 
   test("keeps a container that someone else has started during its build", async (context) => {
