@@ -182,9 +182,11 @@ export class DrainCoordinator {
 
   /** Returns the balancers whose agent is not running. Their proxies may still send requests. */
   #findAbsentBalancers() {
-    return this.#context.serf
+    const { serf } = this.#context;
+    return serf
       .members()
-      .filter(({ status, tags }) => status !== "alive" && listBalancerNames(tags).length > 0);
+      .filter(({ status, tags }) => status !== "alive" && listBalancerNames(tags).length > 0)
+      .filter(({ name }) => name !== serf.local.name);
   }
 
   async #waitForAcks(timeout: Millis): Promise<readonly BalancerDrainAck[]> {

@@ -2,6 +2,7 @@
 // their names, order and values, so do not change the expectations here.
 import { expect } from "vitest";
 import { runTest } from "../../support/agent/run-fixture.js";
+import { gossipdBin } from "../../support/harness/agent-process.js";
 
 const test = runTest.concurrent;
 
@@ -62,13 +63,21 @@ test.for(["60s", "0"])(
   },
 );
 
-test("reports a clean stop of the only balancer, which skips its drain", async ({ script }) => {
-  const proc = script(server, { flags: ["-tag=balancer=edge", "-drain-timeout=0"] });
-  await proc.waitForOutput("serving\n");
-  proc.signal("SIGTERM");
-  await proc.exited;
-  expect(listReports(proc.stderr)).toEqual([expect.stringContaining("true drain=no-balancer")]);
-});
+test.for([
+  ["exits", "exit 0"],
+  ["makes the agent leave first", `${process.execPath} ${gossipdBin} leave; exit 0`],
+])(
+  "reports a clean stop of the only balancer without a drain if its application %s",
+  async ([, trap], { script }) => {
+    const proc = script(`trap '${trap}' TERM; echo serving; while :; do sleep 0.1; done`, {
+      flags: ["-tag=balancer=edge", "-drain-timeout=0"],
+    });
+    await proc.waitForOutput("serving\n");
+    proc.signal("SIGTERM");
+    await proc.exited;
+    expect(listReports(proc.stderr)).toEqual([expect.stringContaining("true drain=no-balancer")]);
+  },
+);
 
 test("reports a clean stop once a departed balancer has been pruned", async ({ peer, script }) => {
   const balancer = await peer(balancerFlags("out"));
