@@ -2,6 +2,7 @@ import {
   balancerTagName,
   isDrainingOrInMaintenance,
   listBalancerNames,
+  type Member,
   stateTagName,
 } from "../../base/cluster/member.js";
 import { asOperatorErrorOrRethrow } from "../../base/errors.js";
@@ -172,7 +173,7 @@ export class DrainCoordinator {
     });
   }
 
-  #findBalancers() {
+  #findBalancers(): readonly Member[] {
     const { lbComponent, serf } = this.#context;
     return serf
       .members()
@@ -181,7 +182,7 @@ export class DrainCoordinator {
   }
 
   /** Returns the balancers whose agent is not running. Their proxies may still send requests. */
-  #findAbsentBalancers() {
+  #findAbsentBalancers(): readonly Member[] {
     const { serf } = this.#context;
     return serf
       .members()
