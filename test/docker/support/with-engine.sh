@@ -2,7 +2,7 @@
 # Usage: with-engine.sh COMMAND...
 # Runs COMMAND beside a temporary Docker engine. Both are in private network, mount, PID and cgroup
 # namespaces, so the engine's firewall rules, mounts and containers end with COMMAND. The namespaces
-# are entered in steps, each of which is a function below.
+# are entered in steps, each of which is a function below. DOCKERD_OPTIONS has further options for the engine.
 set -euo pipefail
 PATH=$PATH:/usr/sbin:/sbin
 
@@ -55,7 +55,9 @@ hide_other_cgroups() {
 run_with_engine() {
   connect_network
   hide_host_files
-  dockerd --data-root "$directory/data" --log-level warn >"$directory/log" 2>&1 &
+  reject_stale_addresses
+  # shellcheck disable=SC2086 # The options are separate words.
+  dockerd --data-root "$directory/data" --log-level warn ${DOCKERD_OPTIONS:-} >"$directory/log" 2>&1 &
   local engine=$! deadline=$((SECONDS + 120))
   export DOCKER_HOST=unix:///run/docker.sock
   until docker version >/dev/null 2>&1; do
@@ -76,6 +78,28 @@ connect_network() {
     --disable-host-loopback --ready-fd=3 1 tap0 >"$directory/log" 2>&1 3>"$directory/ready" &
   exec 9<&-
   read -rn 1 <"$directory/ready" || fail "$(cat "$directory/log")"
+}
+
+# Once a Docker network is removed, its addresses match only the default route, so a request for a former
+# container would reach the host's network. The engine keeps the rules in DOCKER-USER.
+reject_stale_addresses() {
+  local chain address
+  iptables -N DOCKER-USER
+  for chain in OUTPUT DOCKER-USER; do
+    for address in $mirror_addresses; do iptables -A "$chain" -o tap0 -d "$address" -j RETURN; done
+    iptables -A "$chain" -o tap0 -d 172.16.0.0/12,192.168.0.0/16 -j REJECT
+  done
+}
+
+# Prints the addresses from which builds download. A local mirror or proxy may be in Docker's ranges.
+list_mirror_addresses() {
+  local host
+  for host in deb.debian.org registry.npmjs.org registry-1.docker.io auth.docker.io \
+    ${http_proxy:-} ${https_proxy:-} ${HTTP_PROXY:-} ${HTTPS_PROXY:-}; do
+    host=${host#*://}
+    host=${host##*@}
+    getent ahostsv4 "${host%%[:/]*}" || true
+  done | cut -d ' ' -f 1 | sort -u
 }
 
 # Replaces the directories that the engine writes to, and points DNS queries at slirp4netns.
@@ -105,11 +129,12 @@ clean_up() {
 }
 
 [ "$(id -u)" = 0 ] || fail "root is required"
-for program in dockerd slirp4netns; do
-  command -v "$program" >/dev/null || fail "$program is not installed (install docker.io and slirp4netns)"
+for program in dockerd iptables slirp4netns; do
+  command -v "$program" >/dev/null || fail "$program is not installed (install docker.io, iptables and slirp4netns)"
 done
 cgroups=$(list_cgroups)
 [ -n "$cgroups" ] || fail "no control groups are mounted in /sys/fs/cgroup"
+mirror_addresses=$(list_mirror_addresses)
 directory=$(mktemp -d)
 group=gossipd-test-${directory##*.}
 # containerd creates this directory. A mount over /opt would also hide programs that the tests need.
@@ -117,7 +142,7 @@ had_plugin_directory=true
 [ -e /opt/containerd ] || had_plugin_directory=false
 trap clean_up EXIT
 
-export cgroups directory group
-export -f fail hide_other_cgroups run_with_engine connect_network hide_host_files
+export cgroups directory group mirror_addresses
+export -f fail hide_other_cgroups run_with_engine connect_network reject_stale_addresses hide_host_files
 join_cgroups "$@" &
 wait $!
