@@ -35,10 +35,12 @@ export function createPoolMemberView(deps: PoolMemberViewDeps): PoolMemberView {
       const rotation = deps.rotation();
       return rotation && list(rotation);
     }
-    for (const run of origin.suspects) {
+    for (const { isOperator, run } of origin.suspects) {
       const lists = [listForRun(run.event), deps.members().filter(matches)];
       const [expected, actual] = lists.map((members) => members.map(getNameAndStatus));
-      if (!isDeepStrictEqual(expected, actual)) run.rawMembersRead.resolve();
+      if (isDeepStrictEqual(expected, actual)) continue;
+      if (isOperator) run.operatorRead.resolve();
+      else run.rawMembersRead.resolve();
     }
     return undefined;
   };

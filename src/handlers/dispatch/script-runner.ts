@@ -73,6 +73,8 @@ export interface CompletedRun {
    * that disagrees with `event.pool`. That can happen after the run.
    */
   readonly rawMembersRead?: Promise<void> | undefined;
+  /** Resolves instead of {@link rawMembersRead} if the list probably went to a person's command. */
+  readonly operatorRead?: Promise<void> | undefined;
 }
 
 export type Runner = Pick<ScriptRunner, "run" | "stop">;
@@ -169,6 +171,7 @@ export class ScriptRunner {
       hasTimedOut: run.isTimedOut,
       background: result.background && { ...result.background, startedAt: now() - outputGrace },
       rawMembersRead: poolRun?.rawMembersRead.promise,
+      operatorRead: poolRun?.operatorRead.promise,
     };
   }
 

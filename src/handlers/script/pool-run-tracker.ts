@@ -13,6 +13,7 @@ import {
   ticksPerSecond,
 } from "../../system/processes.js";
 import type { Subprocess } from "../../system/subprocess.js";
+import { isTypedCommand } from "../../system/typed-command.js";
 import type { HandlerEvent } from "./handler-input.js";
 
 /** A run of a script for `-handler-pool`. */
@@ -26,6 +27,15 @@ export interface PoolRun {
   endedAt?: Instant;
   /** Resolves when a client that may belong to the run receives the unfiltered member list. */
   readonly rawMembersRead: { readonly promise: Promise<void>; resolve(): void };
+  /** Resolves instead of {@link rawMembersRead} if that client is probably a person's command. */
+  readonly operatorRead: PoolRun["rawMembersRead"];
+}
+
+/** A run that may have started a client indirectly, as with `docker exec`, `ssh` or `systemctl`. */
+interface Suspect {
+  readonly run: PoolRun;
+  /** Whether it is more likely that a person has typed the client's command. */
+  readonly isOperator: boolean;
 }
 
 /** What is kept of a run after {@link delegationDelay}. Its event can hold thousands of members. */
@@ -41,13 +51,12 @@ type TrackedRun = PoolRun | PastRun;
  *
  * - `script`: it descends from a script that is running.
  * - `background`: a script has left it running.
- * - `other`: it does not descend from a script. The `suspects` may still have started it indirectly,
- *   as with `docker exec`, `ssh` or `systemctl`.
+ * - `other`: it does not descend from a script. The `suspects` may still have started it.
  */
 export type ClientOrigin =
   | { readonly kind: "script"; readonly run: PoolRun }
   | { readonly kind: "background" }
-  | { readonly kind: "other"; readonly suspects: readonly PoolRun[] };
+  | { readonly kind: "other"; readonly suspects: readonly Suspect[] };
 
 /** How long the processes of a finished run are recognized. After that, requests cost nothing. */
 const retention: Millis = minutes(1);
@@ -81,7 +90,13 @@ export class PoolRunTracker {
   /** Must be called before `child` has been spawned. */
   track(event: HandlerEvent, child: PoolRun["child"]): PoolRun {
     const startTicks = Math.floor(uptime() * ticksPerSecond) - 1;
-    const run = { event, child, startTicks, rawMembersRead: createDeferred() };
+    const run = {
+      event,
+      child,
+      startTicks,
+      rawMembersRead: createDeferred(),
+      operatorRead: createDeferred(),
+    };
     this.#prune();
     this.#runs.push(run);
     this.#search = undefined;
@@ -99,7 +114,8 @@ export class PoolRunTracker {
     const scriptPids = running.flatMap(({ child }) => child.pid ?? []);
     const clientProcess = await findClientProcess(client, scriptPids);
     // After a run, a remote client is most likely a monitor.
-    if (clientProcess === undefined) return { kind: "other", suspects: running };
+    if (clientProcess === undefined)
+      return { kind: "other", suspects: running.map((run) => ({ run, isOperator: false })) };
 
     const origin = await this.#findOrigin(clientProcess);
     if (origin !== undefined) return origin;
@@ -108,7 +124,9 @@ export class PoolRunTracker {
     const hasTerminal = clientProcess.foregroundPgid > 0;
     const candidates = hasTerminal ? running : recent;
     // A run cannot have started a process that is older than itself.
-    const suspects = candidates.filter((run) => clientProcess.startTicks >= run.startTicks);
+    const suspects = candidates
+      .filter((run) => clientProcess.startTicks >= run.startTicks)
+      .map((run) => ({ run, isOperator: isTypedCommand(clientProcess, run.startTicks) }));
     return { kind: "other", suspects };
   }
 

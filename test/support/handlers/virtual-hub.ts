@@ -60,6 +60,7 @@ export interface FakeOutcome {
   /** Whether the balancer sees the proxy reload. */
   readonly reloads?: boolean;
   readonly rawMembersRead?: Promise<void>;
+  readonly operatorRead?: Promise<void>;
   /** Called when the script exits. */
   readonly onExit?: (isOk: boolean) => void;
 }
@@ -222,7 +223,14 @@ export class VirtualHub {
     this.#lines.push(line);
     const id = this.#journal.recordStart(script, event, origin);
     const outcome = this.script(line, script, event, origin) ?? {};
-    const { background, onExit, rawMembersRead, reloads = false, takes = 0 } = outcome;
+    const {
+      background,
+      onExit,
+      operatorRead,
+      rawMembersRead,
+      reloads = false,
+      takes = 0,
+    } = outcome;
     if (event.pool) this.#lastObserver.hasReloaded = reloads;
     const result = await new Promise((exit) => {
       this.#running.set(script, exit);
@@ -237,7 +245,7 @@ export class VirtualHub {
     onExit?.(isOk);
     const ended = background && new Promise((end) => this.schedule(background, end));
     return {
-      ...{ id, isOk, failure, hasTimedOut: result === "timed out", rawMembersRead },
+      ...{ id, isOk, failure, hasTimedOut: result === "timed out", operatorRead, rawMembersRead },
       background: ended && { startedAt: this.now, waitForEnd: () => ended },
     };
   }

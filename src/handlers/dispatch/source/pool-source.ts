@@ -47,6 +47,11 @@ interface KeptServer {
   readonly server: PoolServer;
   /** The groups of those scripts. */
   readonly groups: ReadonlySet<string>;
+  /**
+   * False if only a person seems to have listed the members. The departure is repeated all the same,
+   * because a script can look like a person, and another run costs less than a server that stays.
+   */
+  readonly isReported: boolean;
 }
 
 /** The longest delay between retries. It is shorter while a drain is waiting for the departure. */
@@ -137,7 +142,9 @@ export class PoolSource implements PoolHandlers, Source {
   readProgress(): PoolProgress {
     return {
       ...describeProgress(this.#ctx, this.rotation, this.#listPending()),
-      possiblyKept: Array.from(this.#possiblyKept.values(), ({ server }) => server.node),
+      possiblyKept: [...this.#possiblyKept.values()]
+        .filter(({ isReported }) => isReported)
+        .map(({ server }) => server.node),
       failedRepeats: Array.from(this.#failedRepeats.values(), ({ node }) => node),
     };
   }
@@ -306,15 +313,17 @@ export class PoolSource implements PoolHandlers, Source {
     const startedAt = this.#ctx.now();
     const membersAtStart = this.#ctx.members();
     for (const delivery of changes) delivery.watchForReload(observer.hasReloaded);
-    return ({ background, isOk, rawMembersRead }) => {
+    return ({ background, isOk, operatorRead, rawMembersRead }) => {
       this.#joinSizer.recordRun(batch, this.#ctx.now() - startedAt, isOk);
-      void rawMembersRead?.then(() => {
+      const onRead = (isReported: boolean): void => {
         const aliveAtStart = listAliveNames(membersAtStart);
         const servers = [...this.rotation.target.values(), ...departed];
         const seenAlive = servers.filter(({ node }) => aliveAtStart.has(node));
-        this.#recordPossiblyKept(seenAlive, handler.group);
+        this.#recordPossiblyKept(seenAlive, handler.group, isReported);
         controller.onChange();
-      });
+      };
+      void rawMembersRead?.then(() => onRead(true));
+      void operatorRead?.then(() => onRead(false));
       const summary = `ran ${getPublicName(this.#ctx, handler.script)} for ${kind}`;
       observer.onEnd({ summary, isOk, background, duration: this.#ctx.now() - startedAt });
     };
@@ -329,12 +338,17 @@ export class PoolSource implements PoolHandlers, Source {
   }
 
   /** Called when a script may have read the ordinary member list instead of the rotation. */
-  #recordPossiblyKept(seenAlive: readonly PoolServer[], group: string): void {
+  #recordPossiblyKept(seenAlive: readonly PoolServer[], group: string, isReported: boolean): void {
     for (const server of seenAlive) {
       const key = getServerKey(server);
       if (this.rotation.servers.has(key)) continue;
-      const groups = new Set(this.#possiblyKept.get(key)?.groups).add(group);
-      this.#possiblyKept.set(key, { server, groups });
+      const known = this.#possiblyKept.get(key);
+      const groups = new Set(known?.groups).add(group);
+      this.#possiblyKept.set(key, {
+        server,
+        groups,
+        isReported: isReported || known?.isReported === true,
+      });
     }
     this.#reviewKeptServers();
   }

@@ -57,7 +57,7 @@ const savedServers = json.lenientArray(
 /** Why a server may still get requests although its drain has ended. */
 const warnings = {
   possiblyKept:
-    "a handler may have kept it, because another program asked for the members during or just after the run; pass SERF_POOL_SERVERS to that program",
+    "a handler may have kept it, because another program asked for the members during or just after the run; if the handler uses that program, pass SERF_POOL_SERVERS to it; otherwise, make it ask another member",
   failedRepeat:
     'a handler failed when it ran again after an earlier handler, so the proxy may not have been reloaded; see "gossipd handlers log -failed -output"',
   background:

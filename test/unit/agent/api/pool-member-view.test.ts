@@ -64,6 +64,7 @@ describe.runIf(canRunClients)("clients", () => {
     } as const;
     const run = runs.track(event, child);
     vi.spyOn(run.rawMembersRead, "resolve");
+    vi.spyOn(run.operatorRead, "resolve");
     return { accepted, child, client, clock, port, run, view };
   }
 
@@ -108,6 +109,19 @@ describe.runIf(canRunClients)("clients", () => {
     expect(run.rawMembersRead.resolve).not.toHaveBeenCalled();
     expect(await view(await accepted)).toBeUndefined();
     expect(run.rawMembersRead.resolve).toHaveBeenCalled();
+  });
+
+  test.runIf(missingPrograms("script").length === 0).for([
+    { command: 'exec bash -c "$CLIENT"', marked: "operatorRead", other: "rawMembersRead" },
+    { command: 'bash -c "$CLIENT"; true', marked: "rawMembersRead", other: "operatorRead" },
+  ])("resolves only $marked for $command on a new terminal", async ({ command, marked, other }) => {
+    const { accepted, client, run, view } = await startRun("sleep 30");
+    const env = { PATH: process.env.PATH, SHELL: "/bin/sh", CLIENT: client };
+    const terminal = spawn("script", ["-qec", command, "/dev/null"], { env });
+    onTestFinished(() => void terminal.kill("SIGKILL"));
+    expect(await view(await accepted)).toBeUndefined();
+    expect(run[marked].resolve).toHaveBeenCalled();
+    expect(run[other].resolve).not.toHaveBeenCalled();
   });
 
   test.for([

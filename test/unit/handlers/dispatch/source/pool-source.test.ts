@@ -253,6 +253,29 @@ describe("member handlers", () => {
   });
 
   test.for([
+    { reads: ["operatorRead"], reported: [] },
+    { reads: ["operatorRead", "rawMembersRead"], reported: ["a"] },
+    { reads: ["rawMembersRead", "operatorRead"], reported: ["a"] },
+  ])(
+    "repeat a departure after $reads, and report $reported as possibly kept",
+    async ({ reads, reported }) => {
+      const site = await createPool(["render"], [a, b]);
+      const signals = { operatorRead: createDeferred(), rawMembersRead: createDeferred() };
+      site.script = () => ({
+        operatorRead: signals.operatorRead.promise,
+        rawMembersRead: signals.rawMembersRead.promise,
+      });
+      await site.deliver([...as("drained", a), b]);
+      for (const name of reads) signals[name].resolve();
+      expect(await site.advance(5_000)).toEqual([]);
+      expect(site.pool.readProgress().possiblyKept).toEqual(reported);
+      site.members[0] = createMember("a", { status: "left" });
+      site.pool.onMemberEvent([]);
+      expect(await site.advance(5_000)).toEqual(["render member-leave a"]);
+    },
+  );
+
+  test.for([
     [["render", "member-failed=replace"], "render"],
     [["member-join=add", "member-leave,member-failed=remove", "member-failed=replace"], "remove"],
   ])("of %j repeat a failure only for the script that may reload", async ([specs, reloader]) => {
