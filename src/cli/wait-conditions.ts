@@ -34,7 +34,7 @@ export function createMemberCountCondition(
   listMembers: typeof fetchMembers,
 ): WaitCondition {
   return async (agent) => {
-    const { length } = await listMembers(agent, filter);
+    const { length } = await listMembers(agent, { ...filter, countOnly: true });
     return judgeMemberCount(length, filter, expected, exactly);
   };
 }

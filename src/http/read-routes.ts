@@ -1,4 +1,5 @@
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
+import { statusPageHeader } from "../base/cluster/pool-handlers.js";
 import * as json from "../base/json/json-schema.js";
 import { type LbStatus, lbStatusSchema } from "../lb/report/status.js";
 import { createHandlerNamer } from "../observe/handler-names.js";
@@ -53,7 +54,11 @@ export const readOnlyRoutes: readonly HttpRoute[] = [
       const { host } = c.env.server;
       const { name = "", status = "" } = filter;
       const patterns = { name, status, tags: new Map(Object.entries(tags)) };
-      const view = await host.poolView?.(c.env.incoming.socket, patterns);
+      // A browser on another host looks like a service to which a script has delegated its listing.
+      const isStatusPage = c.env.incoming.headers[statusPageHeader] !== undefined;
+      const view = isStatusPage
+        ? undefined
+        : await host.poolView?.(c.env.incoming.socket, patterns);
       if (view !== undefined) return sendJson(c, host.describe(view, true));
       const { members } = await callIntrospectionMethod(c, "members", { ...filter, tags });
       return sendJson(c, members);

@@ -1,3 +1,4 @@
+import { statusPageHeader } from "../base/cluster/pool-handlers.js";
 import { getErrorMessage } from "../base/errors.js";
 import type { LbStatus } from "../lb/report/status.js";
 import type { LocalAgentInfo, MemberInfo } from "../observe/member-info.js";
@@ -205,7 +206,8 @@ export class AgentEventStreamClient {
 
   async #get<Body>(path: string, { signal }: AbortController): Promise<Body> {
     const timeoutSignal = AbortSignal.any([signal, AbortSignal.timeout(requestTimeout)]);
-    const response = await fetch(path, { signal: timeoutSignal, cache: "no-store" });
+    const headers = { [statusPageHeader]: "1" };
+    const response = await fetch(path, { headers, signal: timeoutSignal, cache: "no-store" });
     if (!response.ok) throw await toResponseError(response);
     // The Date header is truncated to whole seconds, so add half a second to cancel the average
     // error.

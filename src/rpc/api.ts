@@ -37,6 +37,11 @@ export interface MemberFilter {
   readonly tags: ReadonlyMap<string, string>;
   /** Bypasses the {@link PoolMemberView}. This is an extension, which other agents ignore. */
   readonly ignorePool?: true | undefined;
+  /**
+   * Says that the client only counts the members, so the list cannot end up in a proxy. This is an
+   * extension too.
+   */
+  readonly countOnly?: true | undefined;
 }
 
 /**

@@ -282,6 +282,7 @@ const commandCodecs = {
   members: { request: emptyBodyCodec, response: members },
   "members-filtered": {
     request: structCodec<MemberFilter>({
+      countOnly: extensionFlagCodec,
       ignorePool: extensionFlagCodec,
       name: stringCodec,
       status: stringCodec,

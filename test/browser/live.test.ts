@@ -2,6 +2,7 @@ import { spawn } from "node:child_process";
 import { text } from "node:stream/consumers";
 import type { Browser, Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
+import { statusPageHeader } from "../../src/base/cluster/pool-handlers.js";
 import { Agent } from "../support/agent/agents.js";
 import { gossipdBin } from "../support/harness/agent-process.js";
 import { freshNet } from "../support/harness/loopback.js";
@@ -96,6 +97,13 @@ test("the page shows joins, tag changes, graceful leaves and failures (with thei
   await waitForStatus(page, "web", "left");
   await waitForTimeline(page, /web left.*Announced leave/);
   expect(getPageViolations(page)).toEqual({ externalRequests: [], errors: [] });
+});
+
+test("the page identifies itself when it lists the members, so that it is not taken for a script", async () => {
+  await startHttpAgent();
+  const page = await openPage(browser, url);
+  const request = await page.waitForRequest("**/v1/members");
+  expect(request.headers()).toHaveProperty(statusPageHeader);
 });
 
 test("the page reports a lost connection and recovers when the agent restarts", async () => {

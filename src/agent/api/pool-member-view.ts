@@ -35,6 +35,7 @@ export function createPoolMemberView(deps: PoolMemberViewDeps): PoolMemberView {
       const rotation = deps.rotation();
       return rotation && list(rotation);
     }
+    if (filter?.countOnly) return undefined;
     for (const { isOperator, run } of origin.suspects) {
       const lists = [listForRun(run.event), deps.members().filter(matches)];
       const [expected, actual] = lists.map((members) => members.map(getNameAndStatus));

@@ -6,6 +6,9 @@ import type { Instant, Millis } from "../units.js";
 /** The name of the balancer that runs the handler pool. */
 export const handlerBalancerName = "handlers";
 
+/** The HTTP header with which the status page says that its requests are not those of a script. */
+export const statusPageHeader = "gossipd-status-page";
+
 /** A member's service. A different name, IP address or port makes it a different server. */
 export interface PoolServer {
   readonly node: string;

@@ -38,7 +38,7 @@ export const reachabilityCommand: CliCommand = {
 };
 
 async function pingAll(agent: RpcClient, args: ParsedArgs, terminal: Terminal): Promise<number> {
-  const members = await withErrorPrefixAsync("Error getting members", () => agent.members());
+  const members = await withErrorPrefixAsync("Error getting members", () => agent.gossipMembers());
   const live = getAliveMemberNames(members);
   terminal.out(`Total members: ${members.length}, live members: ${live.length}\n`);
   const acked = new Set<string>();

@@ -52,7 +52,8 @@ export async function watchMembers(
   const screen = format === "text" ? await terminal.screen() : undefined;
   const feed: MemberFeed = {
     connect: () => connectAgentFromFlags(args, terminal),
-    read: (agent) => fetchMemberListing(agent, filter),
+    // A script of a handler pool does not watch, so the agent must not take this command for one.
+    read: (agent) => fetchMemberListing(agent, { ...filter, ignorePool: true }),
     interval: pollInterval,
   };
   if (screen === undefined) {

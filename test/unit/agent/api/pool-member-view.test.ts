@@ -77,6 +77,7 @@ describe.runIf(canRunClients)("clients", () => {
     expect(summarize(await view(await accepted))).toBe("b=left c=alive");
     const filter = { name: "", status: "alive", tags: new Map() };
     expect(summarize(await view(await accepted, filter))).toBe("c=alive");
+    expect(summarize(await view(await accepted, { ...filter, countOnly: true }))).toBe("c=alive");
     expect(run.rawMembersRead.resolve).not.toHaveBeenCalled();
   });
 
@@ -145,6 +146,14 @@ describe.runIf(canRunClients)("clients", () => {
     run.endedAt = 0;
     expect(await view(new Socket())).toBeUndefined();
     expect(run.rawMembersRead.resolve).not.toHaveBeenCalled();
+  });
+
+  test("does not mark the run for a client that only counts the members", async () => {
+    const { run, view } = await startRun("sleep 30");
+    const filter = { name: "", status: "alive", tags: new Map(), countOnly: true };
+    expect(await view(new Socket(), filter)).toBeUndefined();
+    expect(run.rawMembersRead.resolve).not.toHaveBeenCalled();
+    expect(run.operatorRead.resolve).not.toHaveBeenCalled();
   });
 
   test("marks the run if the client cannot be found", async () => {

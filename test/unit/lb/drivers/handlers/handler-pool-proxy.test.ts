@@ -55,6 +55,15 @@ test("keeps a removed server draining until the leave script's background work h
   expect(proxy.listWarnings()).toEqual([]);
 });
 
+test("advises both a handler and an unrelated program if a server may have been kept", async () => {
+  const { observeLater, progress, proxy } = removeInBackground();
+  progress.possiblyKept = ["web1"];
+  await observeLater();
+  expect(proxy.listWarnings()).toEqual([
+    ["web1", expect.stringMatching(/pass SERF_POOL_SERVERS.*ask another member/)],
+  ]);
+});
+
 test("ends that drain at its deadline with a warning", async () => {
   const { observeLater, proxy } = removeInBackground();
   const [server] = await observeLater();
