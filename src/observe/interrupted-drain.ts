@@ -6,8 +6,15 @@ import { getMemberServiceState, type Member } from "../base/cluster/member.js";
  */
 export const interruptedDrainCause = "was draining, so its grace period may have ended";
 
-export const interruptedDrainRemedy =
-  "raise its grace period (Docker's stop_grace_period, systemd's TimeoutStopSec) above the drain timeout plus the stop timeout";
+/** The 5 s are for confirming the drain and leaving the cluster. */
+const requiredGracePeriod =
+  "grace period (Docker's stop_grace_period, systemd's TimeoutStopSec) to the drain timeout plus the stop timeout plus 5s";
+
+/** A longer grace period alone does not save a request that outlasts the drain and the stop timeout. */
+export const interruptedDrainRemedy = `raise its ${requiredGracePeriod}; for a long request, raise its -drain-timeout first`;
+
+/** The same advice for the member's own log. A longer drain alone would get its agent killed. */
+export const expiredDrainRemedy = `for a long request, raise -drain-timeout, and raise the ${requiredGracePeriod}`;
 
 /** Returns true if a member's last state was `draining`, as after a SIGKILL during its shutdown. */
 export function hasFailedWhileDraining({ status, tags }: Pick<Member, "status" | "tags">): boolean {

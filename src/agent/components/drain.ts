@@ -11,6 +11,7 @@ import type { StructuredLogger } from "../../base/log.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { BalancerDrainAck } from "../../lb/cluster/balancer-acks.js";
 import type { RoutedDrainQuery } from "../../lb/cluster/shutdown-drain.js";
+import { expiredDrainRemedy } from "../../observe/interrupted-drain.js";
 import type { RpcApi } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { queryInProcess, queryMembers } from "../../rpc/query-members.js";
@@ -22,7 +23,7 @@ import type { LocalTagStore } from "../member/local-tags.js";
 import { startQuery } from "../member/start-query.js";
 import { monotonicNow, type SerfDriver } from "../net/sockets/driver.js";
 import type { LbComponent } from "./lb-component.js";
-import { type DrainOutcome, judgeDrain } from "./stop-report.js";
+import { type DrainOutcome, hadOpenRequests, judgeDrain } from "./stop-report.js";
 
 /**
  * How long to wait after `drain_timeout` for the balancers to confirm that they have closed the
@@ -114,7 +115,7 @@ export class DrainCoordinator {
     const startedAt = monotonicNow();
     try {
       const acks = await this.#waitForAcks(timeout);
-      for (const ack of acks) this.#report(ack, Math.round(monotonicNow() - startedAt));
+      for (const ack of acks) this.#report(ack, Math.round(monotonicNow() - startedAt), timeout);
       return acks;
     } catch (error) {
       // Continue the leave even if the query cannot be sent, for example because query_size_limit
@@ -126,7 +127,7 @@ export class DrainCoordinator {
     }
   }
 
-  #report(ack: BalancerDrainAck, elapsedMs: Millis): void {
+  #report(ack: BalancerDrainAck, elapsedMs: Millis, timeout: Millis): void {
     const { log } = this.#context;
     const { balancer, closed, done, emptied, inUse, member, paused, state, warning } = ack;
     if (emptied !== undefined)
@@ -144,6 +145,7 @@ export class DrainCoordinator {
           ...(paused && { paused }),
           elapsedMs,
           ...(warning && { reason: warning }),
+          ...(hadOpenRequests(ack) && { remedy: expiredDrainRemedy }),
         },
         "load balancer did not finish draining this member",
       );
@@ -158,8 +160,10 @@ export class DrainCoordinator {
       "load balancer finished draining this member",
     );
     if (warning === undefined) return;
+    // More time does not help against a warning that came before the deadline.
+    const hasExpired = elapsedMs >= timeout;
     log.warn(
-      { balancer, member, reason: warning },
+      { balancer, member, reason: warning, ...(hasExpired && { remedy: expiredDrainRemedy }) },
       "load balancer may still send requests to this member",
     );
     this.warnings.push(`${balancer} on ${member}: ${warning}`);

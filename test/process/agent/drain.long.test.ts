@@ -74,7 +74,20 @@ test("leaves after drain_timeout if a balancer does not remove the member", asyn
   expect(agent.output).toMatch(
     /\[WARN\] agent: load balancer did not finish draining this member balancer=edge member=lb state=serving inUse=2 elapsedMs=/,
   );
+  expect(agent.output).not.toContain("-drain-timeout");
   expect(await cluster.balancer.statuses()).toEqual({ lb: "alive", web: "left" });
+});
+
+test("advises both the drain timeout and the grace period if requests outlast the drain", async ({
+  cluster,
+}) => {
+  const agent = await cluster.join(["-drain-timeout=5s"]);
+  cluster.setReportedState("draining");
+  agent.signal("SIGTERM");
+  expect(await agent.exited).toBe(0);
+  expect(agent.output).toMatch(
+    /\[WARN\].* did not finish draining .* raise -drain-timeout, and raise the grace period/,
+  );
 });
 
 test("leave warns and still succeeds if a balancer does not remove the member", async ({
@@ -103,6 +116,7 @@ test("leave repeats a balancer's warning", async ({ cluster }) => {
     stderr: "Warning: edge on lb: idle clients.\n",
   });
   await waitForOutput(agent, "load balancer may still send requests to this member");
+  expect(agent.output).not.toContain("-drain-timeout");
 });
 
 test("drain and leave name a balancer whose agent has stopped", async ({ cluster }) => {

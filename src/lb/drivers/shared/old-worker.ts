@@ -138,7 +138,8 @@ export async function endDrain(
   const failed = failures.find(({ worker }) => worker.identifyHolder === undefined) ?? failures[0];
   if (failed !== undefined)
     return { closed, failure: await explainFailure(failed, selectRemedy(scope, remedies)) };
-  const remedy = `set ${remedies.idleTimeouts} below the drain timeout`;
+  // A client whose request goes to another server can look like one that has yet to send a request.
+  const remedy = `for a long request to any server, raise ${remedies.deadline}; for an idle client, set ${remedies.idleTimeouts} below the drain timeout`;
   return { closed, warning: `${describe(first)}; ${remedy}` };
 }
 

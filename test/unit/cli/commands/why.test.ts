@@ -162,9 +162,11 @@ No response from: mute.
       cluster.record("a", 9_000, { ...refusedProbe("web"), tcp }, failure);
       const { stdout } = await runCliCommand(cluster.agent, "why", "web");
       expect(stdout).toContain(cause);
-      expect(/web was draining.*\n.*Next step.*raise its grace period/.test(stdout)).toBe(
-        isSuggested,
-      );
+      expect(
+        /web was draining.*\n.*Next step.*raise its grace period.*raise its -drain-timeout/.test(
+          stdout,
+        ),
+      ).toBe(isSuggested);
     },
   );
 

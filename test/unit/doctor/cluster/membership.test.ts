@@ -232,6 +232,7 @@ test.for<[string, Scenario]>([
     const report = formatProblems(findings);
     expect(report).toContain(cause);
     expect(report.includes("grace period")).toBe(state === "draining");
+    expect(report.includes("raise its -drain-timeout")).toBe(state === "draining");
   }
 });
 

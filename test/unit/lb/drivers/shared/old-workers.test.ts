@@ -124,7 +124,8 @@ describe("the deadline of a drain, if nothing can be closed", () => {
   ] as const)("judges a worker with %s", async ([, scope, activity, outcome]) => {
     const worker = createWorker("7", activity);
     const expected = {
-      warning: /worker 7.*; set the idle timeout below/,
+      warning:
+        /worker 7.*; for a long request to any server, raise the deadline; for an idle client, set the idle timeout below/,
       failure:
         scope === "worker"
           ? /worker 7[^;]*; grant privileges$/
