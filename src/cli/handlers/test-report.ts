@@ -2,6 +2,7 @@ import { sortEntriesByKey } from "../../base/text/compare-strings.js";
 import { pluralize } from "../../base/text/format-text.js";
 import { formatDuration } from "../../base/time/duration.js";
 import type { Bytes } from "../../base/units.js";
+import { notExecutableSummary } from "../../doctor/host/executable.js";
 import { buildHandlerInput, type HandlerEvent } from "../../handlers/script/handler-input.js";
 import { slowScriptThreshold } from "../../handlers/script/script-run.js";
 import type { Environment } from "../../system/process-group.js";
@@ -149,8 +150,12 @@ function explainFailure({ scriptProblems, trial }: HandlerTestReport): string {
   if (isTimedOut) return " (exceeded -timeout)";
   if (exitStatus !== 126 && exitStatus !== 127) return "";
   // A shell also reports a broken shebang line with these statuses.
-  if (scriptProblems.length > 0) return ` (${scriptProblems.join("; ")})`;
-  return exitStatus === 126 ? " (not executable; run chmod +x)" : " (command not found)";
+  const usualProblem = exitStatus === 126 ? notExecutableSummary : "command not found";
+  const problems = scriptProblems.length > 0 ? scriptProblems : [usualProblem];
+  const explained = problems.map((problem) =>
+    problem === notExecutableSummary ? `${problem}; run chmod +x` : problem,
+  );
+  return ` (${explained.join("; ")})`;
 }
 
 async function formatFileChange({ after, before, change, path }: ChangedFile): Promise<string> {

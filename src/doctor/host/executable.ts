@@ -7,6 +7,9 @@ import { readElfInterpreter } from "./programs.js";
 import { extractCodeLines } from "./shell-lines.js";
 import { type CheckedProgram, checkShellSyntax, shells } from "./shell-syntax.js";
 
+/** The summary of the finding for a file without the execute permission. */
+export const notExecutableSummary = "not executable";
+
 interface ProgramCheckContext extends CheckedProgram {
   /** The shell that runs a script for /bin/sh, or one without a shebang (default /bin/sh). */
   readonly defaultShell?: string;
@@ -27,7 +30,7 @@ export async function checkExecutable(context: ProgramCheckContext): Promise<rea
   if (kind === "other") return findings.fail("expected a file but found a device or socket");
   if (interpreter === undefined && !isExecutable(file)) {
     const cause = "the execute permission is not set";
-    findings.fail("not executable", { cause, remedy: `chmod +x ${quotePath(file)}` });
+    findings.fail(notExecutableSummary, { cause, remedy: `chmod +x ${quotePath(file)}` });
   }
   const bytes = readFileHead(file);
   const loader = readElfInterpreter(bytes);

@@ -154,9 +154,9 @@ Warnings: none
 });
 
 describe("a problem in the script's file", () => {
-  async function testFile(text: string) {
+  async function testFile(text: string, mode = 0o755) {
     const cwd = tempDir();
-    writeFileSync(join(cwd, "handler"), text, { mode: 0o755 });
+    writeFileSync(join(cwd, "handler"), text, { mode });
     const { report, warnings } = await testScript("./handler", { cwd, hostile: false });
     return { warnings, text: await formatHandlerTestReport(report, warnings) };
   }
@@ -168,6 +168,13 @@ describe("a problem in the script's file", () => {
     const { warnings } = await testFile(text);
     expect(warnings).toEqual([{ id: "failed", text: expect.stringContaining(problem) }]);
     expect(warnings[0].text).not.toContain("command not found");
+  });
+
+  test("advises chmod for a script that is not executable", async () => {
+    const { warnings } = await testFile("#!/bin/sh\ncat\n", 0o644);
+    expect(warnings).toEqual([
+      { id: "failed", text: expect.stringContaining("(not executable; run chmod +x)") },
+    ]);
   });
 
   test("is reported, but does not fail a script that succeeds", async () => {
