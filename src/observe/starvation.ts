@@ -8,11 +8,17 @@ export interface Starvation {
 }
 
 /** The warning of both the agent's log and `gossipd doctor`. */
-export const starvationSummary = "agent is stalling repeatedly, probably for lack of CPU";
+export const starvationSummary = "agent is stalling repeatedly, probably for lack of CPU or memory";
 
-/** Returns the remedy for a starved agent. `hasApplication` is true under `gossipd run`. */
-export function suggestMoreCpu(hasApplication: boolean): string {
-  return hasApplication
+/**
+ * Returns the remedy for a starved agent. `hasApplication` is true under `gossipd run`.
+ *
+ * A container at its memory limit stalls in the same way, because the kernel keeps evicting the
+ * program's pages and reading them back.
+ */
+export function suggestMoreResources(hasApplication: boolean): string {
+  const cpuRemedy = hasApplication
     ? "raise the CPU limit, or lower the application's priority: gossipd run ... -- nice -n 19 APP"
     : "raise the CPU limit, or reduce the load of the processes that share the agent's CPU";
+  return `if memory use is at its limit, raise the memory limit; otherwise, ${cpuRemedy}`;
 }

@@ -1,7 +1,11 @@
 import type { StructuredLogger } from "../../base/log.js";
 import { formatDuration } from "../../base/time/duration.js";
 import { type Instant, type Millis, minutes, seconds } from "../../base/units.js";
-import { type Starvation, starvationSummary, suggestMoreCpu } from "../../observe/starvation.js";
+import {
+  type Starvation,
+  starvationSummary,
+  suggestMoreResources,
+} from "../../observe/starvation.js";
 import type { Stall } from "./event-loop-monitor.js";
 
 /** Stalls are ignored for this long, because an application often takes all CPU time as it starts. */
@@ -28,7 +32,7 @@ interface StarvationDetectorDeps {
   readonly hasApplication: boolean;
 }
 
-/** Warns if the agent's stalls recur, which usually means that it gets too little CPU time. */
+/** Warns if the agent's stalls recur, which usually means that it gets too little CPU time or memory. */
 export class StarvationDetector {
   readonly #deps: StarvationDetectorDeps;
   /** The recent stalls and their ends. {@link minStallGap} limits them to 24. */
@@ -63,7 +67,7 @@ export class StarvationDetector {
     this.#latest = { at, longest };
     if (at - this.#warnedAt < reportPeriod) return;
     this.#warnedAt = at;
-    const fields = { longest: formatDuration(longest), fix: suggestMoreCpu(hasApplication) };
+    const fields = { longest: formatDuration(longest), fix: suggestMoreResources(hasApplication) };
     log.warn(fields, starvationSummary);
   }
 }

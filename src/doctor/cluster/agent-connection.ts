@@ -3,7 +3,7 @@ import { OperatorError } from "../../base/errors.js";
 import { formatDuration } from "../../base/time/duration.js";
 import type { AgentDiagnosticInfo, ApplicationStatus } from "../../observe/agent-setup.js";
 import type { HandlerStatus } from "../../observe/handler-run.js";
-import { starvationSummary, suggestMoreCpu } from "../../observe/starvation.js";
+import { starvationSummary, suggestMoreResources } from "../../observe/starvation.js";
 import type { RpcStats } from "../../rpc/api.js";
 import { RpcClient } from "../../rpc/client.js";
 import { type Finding, FindingCollector } from "../finding.js";
@@ -115,7 +115,7 @@ function checkStarvation(
   const age = formatDuration(Math.ceil(ageMillis / 1_000) * 1_000);
   findings.forSubject("CPU time").warn(starvationSummary, {
     cause: `the process did not run for up to ${formatDuration(longestStallMillis)} at a time, most recently ${age} ago`,
-    remedy: suggestMoreCpu(application !== undefined),
+    remedy: suggestMoreResources(application !== undefined),
   });
 }
 

@@ -25,7 +25,7 @@ export const diagnoseUnhealthyProber: DiagnosisRule = (evidence, fmt, name) => {
           `for ${fmt.duration(stall.deed.took)}, until ${fmt.clock(stall.at)}`,
         `no other member suspected ${name}`,
       ],
-      advice: `Check whether the host running ${accuser} is starved of CPU time or is being paused.`,
+      advice: `Check whether the host running ${accuser} is starved of CPU time, is at its memory limit or is being paused.`,
     };
   }
   const late = evidence

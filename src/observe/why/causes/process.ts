@@ -91,7 +91,7 @@ export const diagnoseStall: DiagnosisRule = (evidence, fmt, name) => {
       return { cause: "overloaded", confidence: "certain", summary, because: reasons, advice };
     }
     const summary = `${name} stalled because its process${stallKind === "clock" ? " or host" : ""} was paused.`;
-    const advice = `Check whether the agent on ${name} received SIGSTOP, its virtual machine was suspended or migrated, its container was frozen, or its host was swapping.`;
+    const advice = `Check whether the agent on ${name} received SIGSTOP, its virtual machine was suspended or migrated, its container was frozen or at its memory limit, or its host was swapping.`;
     return { cause: "paused", confidence: "certain", summary, because: reasons, advice };
   }
   const silent = evidence.getFailedProbes("silent");

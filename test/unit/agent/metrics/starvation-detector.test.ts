@@ -42,6 +42,14 @@ test.for([true, false])("suggests nice only if there is an application: %s", (ha
   expect(warning.fix.includes("nice")).toBe(hasApplication);
 });
 
+test.for([true, false])(
+  "names the memory limit, with an application or without: %s",
+  (hasApplication) => {
+    const [warning] = play([100, 110, 120], { hasApplication }).warnings;
+    expect(warning.fix).toContain("raise the memory limit");
+  },
+);
+
 test("reports a starvation for ten minutes after its last stall", () => {
   const { clock, detector } = play([100, 110, 120, 130]);
   clock.seconds = 729;
