@@ -409,7 +409,7 @@ const runSettings = {
     "Send the stop signal to the application's main process only, so that it can shut down its own workers. Processes that remain after -stop-timeout are still killed.",
   ),
   stopDelay: limit({ flag: "stop-delay DURATION" }).help(
-    "Minimum time that the member remains in the draining state before the stop signal is sent (default 0). Use this option with clients that follow readiness but do not acknowledge a drain, such as DNS clients. It does not help a member-leave handler, whose agent needs -handler-pool.",
+    "Minimum time that the member remains in the draining state before the stop signal is sent (default 0). Use it for clients that gossipd cannot wait for, such as those that find servers through DNS and cache the answer. It does not help a proxy that is updated by a member-leave handler, because the member leaves only after the application has stopped. Set -handler-pool on the proxy's agent instead.",
   ),
   stopTimeout: duration({ flag: "stop-timeout DURATION" }).help(
     "Time to wait after the stop signal before killing the application. The default is 7s minus the time spent draining, with a minimum of 3s. This allows the application to stop within Docker's 10s grace period.",

@@ -8,7 +8,7 @@ export const keygenCommand: CliCommand = {
   name: "keygen",
   usage: "",
   description:
-    "Generates a random 32-byte encryption key and prints it in base64, for use with the agent's -encrypt flag. All members of a cluster must use the same key.",
+    "Generates a random 32-byte encryption key and prints it in base64. Put the key in the JSON array of the agent's -keyring-file, or in GOSSIPD_ENCRYPT_KEY. All members of a cluster must use the same key.",
   examples: { "Generate an encryption key": "keygen" },
   options: [],
   run: async (_args, terminal) => {

@@ -32,9 +32,9 @@ export const runApplicationCommand: CliCommand = {
   that group are terminated when it exits. Its environment includes
   SERF_RPC_ADDR, so that it can run gossipd commands, and RUN_BY_GOSSIPD, which
   identifies the processes that belong to the current run of the application.
-  The agent's secrets are removed from the environment. NODE_OPTIONS applies
-  only to the application, and sockets from systemd's socket activation
-  (LISTEN_FDS) are passed on to it.
+  The agent's secrets are removed from the environment. NODE_OPTIONS applies to
+  the application and to handlers, but not to gossipd itself. Sockets from
+  systemd's socket activation (LISTEN_FDS) are passed on to the application.
 
 Exit code:
 

@@ -3,7 +3,7 @@ import type { FindingDetails, RemediationStep } from "../finding.js";
 
 const keyRemedy: readonly RemediationStep[] = [
   (gossipd) => `compare the keys on both hosts: ${gossipd("keys")} -list`,
-  "start all agents with the same -encrypt KEY or keyring_file",
+  "start all agents with the same keyring_file or GOSSIPD_ENCRYPT_KEY",
 ];
 
 /** The explanation for messages that the agent failed to decrypt. */

@@ -123,7 +123,7 @@ function reportKeyMismatch(
       cause:
         "either all members must use the same encryption key, or encryption must be disabled on all of them",
       remedy:
-        "start all agents with the same -encrypt KEY or keyring_file, or disable encryption on this agent",
+        "start all agents with the same keyring_file or GOSSIPD_ENCRYPT_KEY, or disable encryption on this agent",
     });
   }
   const reason = encrypted
@@ -133,7 +133,7 @@ function reportKeyMismatch(
     cause:
       "the encryption settings do not match, the address has the RPC port instead of the gossip port, or another program is using the port",
     remedy: [
-      "start this agent with the key from the seed's configuration: -encrypt KEY",
+      "start this agent with the key from the seed's configuration, in keyring_file or GOSSIPD_ENCRYPT_KEY",
       ...(encrypted ? [createHostRemediationStep("a cluster member", "gossipd keys -list")] : []),
     ],
   });

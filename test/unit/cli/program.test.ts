@@ -209,6 +209,12 @@ test("uses the invoked program name in usage and help", async () => {
   expect((await run("members -h", "serf")).stdout).toMatch(/^Usage: serf members \[options\]\n/);
 });
 
+test("keygen's help recommends the keyring file, and not a flag that exposes the key", async () => {
+  const { stdout } = await run("keygen -h");
+  expect(stdout).toContain("-keyring-file");
+  expect(stdout).not.toContain("-encrypt");
+});
+
 test("keygen prints 32 random bytes in base64", async () => {
   const [first, second] = [await run("keygen"), await run("keygen extra")];
   expect(first.stdout).toMatch(/^[A-Za-z0-9+/]{43}=\n$/);
