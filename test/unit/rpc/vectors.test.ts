@@ -63,18 +63,38 @@ function getClientHex(vector: Vector): string {
 /** The recorded commands that are expected to fail. */
 const failingCommands = /^serf (rtt r1 zz|keys -remove MDEyMzQ1Njc4OWFiY2RlRg==)$/;
 
-test.for(allVectors)("the CLI sends the same bytes as Serf for '$command'", async (vector) => {
-  const agent = await replay(vector);
-  const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${agent.port}` });
-  const code = await runCommandLine(vector.command.split(" ").slice(1), terminal);
-  const expected = failingCommands.test(vector.command) ? 1 : 0;
-  // Serf's reachability command sends nil for the tag filter, whereas its query command sends an
-  // empty map.
-  const sent = [agent.received(), getClientHex(vector)].map((hex) =>
-    hex.replace("5461677380", "54616773c0"),
-  );
-  expect({ code, sent: sent[0] }).toEqual({ code: expected, sent: sent[1] });
-});
+/**
+ * The one deliberate difference: reachability lists the members with `members-filtered` and an empty
+ * filter, because only that command can carry `IgnorePool`.
+ */
+function withKnownDifference(vector: Vector): Vector {
+  if (vector.command !== "serf reachability") return vector;
+  const plain = "a76d656d62657273a353657102";
+  const filtered =
+    "b06d656d626572732d66696c7465726564a353657102" +
+    "84aa49676e6f7265506f6f6cc3a44e616d65a0a6537461747573a0a45461677380";
+  const exchange = vector.exchange.map((part) => ({
+    ...part,
+    hex: part.hex.replace(plain, filtered),
+  }));
+  return { ...vector, exchange };
+}
+
+test.for(allVectors.map(withKnownDifference))(
+  "the CLI sends the same bytes as Serf for '$command'",
+  async (vector) => {
+    const agent = await replay(vector);
+    const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${agent.port}` });
+    const code = await runCommandLine(vector.command.split(" ").slice(1), terminal);
+    const expected = failingCommands.test(vector.command) ? 1 : 0;
+    // Serf's reachability command sends nil for the tag filter, whereas its query command sends an
+    // empty map.
+    const sent = [agent.received(), getClientHex(vector)].map((hex) =>
+      hex.replaceAll("5461677380", "54616773c0"),
+    );
+    expect({ code, sent: sent[0] }).toEqual({ code: expected, sent: sent[1] });
+  },
+);
 
 test.for(allVectors)(
   "the server sends the same response as Serf for '$command'",
