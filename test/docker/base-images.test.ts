@@ -1,7 +1,7 @@
 // Builds the recipe in the containers guide with each row of its table of base images.
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
-import { readCodeBlocks, readDocPage } from "../support/docs/doc-pages.js";
+import { readDocPage } from "../support/docs/doc-pages.js";
 import { timeUntil } from "../support/harness/waiting.js";
 import { startLoad } from "../traffic/harness/start-load.js";
 import { buildImage } from "./image/hosts.js";
@@ -46,8 +46,8 @@ const webImage = `${network}-web`;
 const balancerImage = `${network}-balancer`;
 
 const guide = readDocPage("docs/guides/containers.md");
-const [checkLines = ""] = readCodeBlocks("docs/guides/containers.md", "dockerfile");
-const recipe = (readDockerfile("README.md") + checkLines)
+const [healthCheck = ""] = /^HEALTHCHECK .*/m.exec(guide) ?? [];
+const recipe = (readDockerfile("README.md") + healthCheck)
   .split("\n")
   .filter((line) => !line.startsWith("CMD"));
 const rows = Array.from(guide.matchAll(/^\| `([\w:]+)`.*`CMD .*/gm), ([row, name = ""]) => ({

@@ -1,11 +1,12 @@
-// Runs "Deploy with Compose" from the containers guide with a release that crashes at start-up.
+// Runs "Deploy with Compose" from the deploy guide with a release that crashes at start-up.
 import { cpSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { readDocPage, readShellBlock, root } from "../support/docs/doc-pages.js";
+import { readDocPage, root } from "../support/docs/doc-pages.js";
 import { createTempDir, removeTempDir } from "../support/harness/temp-dir.js";
 import { timeUntil } from "../support/harness/waiting.js";
 import { startLoad } from "../traffic/harness/start-load.js";
+import { deployCommands, removeNewContainers } from "./lab/deploy-commands.js";
 import { Lab } from "./lab/lab.js";
 import { buildTimeout } from "./support/engine.js";
 
@@ -22,10 +23,6 @@ const stacks: readonly Stack[] = [
   { title: "gossipd run", file: "docker-compose.yml", restarts: false },
 ];
 
-const guide = "docs/guides/containers.md";
-const deploy = readShellBlock(guide, "--scale");
-const removeNewContainers = readShellBlock(guide, "{old?}");
-
 const workingRelease = readDocPage("docker/lab/web/server.js");
 const brokenRelease = 'throw new Error("a setting is missing");\n';
 
@@ -41,7 +38,7 @@ describe.for(stacks)("under $title", { timeout: buildTimeout }, (stack) => {
     );
 
     writeRelease(lab, workingRelease);
-    await lab.project.runCommands(deploy);
+    await lab.project.runCommands(deployCommands);
 
     const current = await lab.project.containers("web");
     expect(current).toHaveLength(2);
@@ -59,7 +56,7 @@ describe.for(stacks)("under $title", { timeout: buildTimeout }, (stack) => {
 
     writeRelease(lab, brokenRelease);
     // The wait can never succeed, so a shorter timeout does not change its result.
-    const shortDeploy = deploy.replace("gossipd wait", "$& -timeout 10s");
+    const shortDeploy = deployCommands.replace("gossipd wait", "$& -timeout 10s");
     const output = await lab.project.runCommands(
       `${shortDeploy}echo "deploy status $?"\n${removeNewContainers}`,
     );

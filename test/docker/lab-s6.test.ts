@@ -1,5 +1,4 @@
 import { afterEach, expect, test } from "vitest";
-import { readShellBlock } from "../support/docs/doc-pages.js";
 import { timeUntil } from "../support/harness/waiting.js";
 import { testLab } from "./lab/behaviour.js";
 import { Lab } from "./lab/lab.js";
@@ -8,14 +7,15 @@ import { docker } from "./support/engine.js";
 const lab = new Lab({ file: "docker-compose.s6.yml" });
 const template = "/handlers/server.template";
 
-// This comes first because the guide starts from a new stack, and the shared tests scale it.
-test("the containers guide's commands list both web servers and get a response", async () => {
-  const commands = readShellBlock("docs/guides/containers.md", "gossipd members");
-  const output = await lab.project.runCommands(commands);
+// This comes first because it needs a new stack, and the shared tests scale it.
+test("a new stack lists both web servers and responds once they are serving", async () => {
+  await lab.project.exec("ha", "gossipd wait -members 2 -tag role=web -serving");
+  const members = await lab.project.exec("ha", "gossipd members");
   for (const id of await lab.runningContainers()) {
-    expect(output).toMatch(new RegExp(`^${id} .* alive +port=3000,role=web$`, "m"));
+    expect(members).toMatch(new RegExp(`^${id} .* alive +port=3000,role=web$`, "m"));
   }
-  expect(output).toContain("Hello from a container");
+  const response = await fetch(`http://${lab.target.host}:${lab.target.port}/`);
+  expect(await response.text()).toContain("Hello from a container");
 });
 
 testLab(lab, "lab (s6)");

@@ -75,10 +75,11 @@ test("a second balancer that is started as in the tutorial serves its first requ
   const project = createProject("docker-compose.replicas.yml");
   await project.up();
   await waitForServers(project, 1);
-  // The engine may be the developer's own, so every name gets the project's prefix.
+  // The engine may be the developer's own, so every name gets the project's prefix, and no port is published.
   const second = `${project.name}-balancer2`;
   const commands = readShellBlock("docs/tutorial.md", "balancer2")
     .replaceAll("balancer2", second)
+    .replace("-p 8001:8000", "")
     .replace("--network site", `--network ${project.name}_default`)
     .replace("site-balancer", balancerImage);
   onTestFinished(async () => {

@@ -1,5 +1,4 @@
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
-import { readShellBlock } from "../../support/docs/doc-pages.js";
 import { timeUntil } from "../../support/harness/waiting.js";
 import type { LoadGenerator } from "../../traffic/support/load-client.js";
 import { formatLoadReport } from "../../traffic/support/load-recorder.js";
@@ -7,6 +6,7 @@ import { printMeasurement } from "../../traffic/support/print-measurement.js";
 import { docker } from "../support/engine.js";
 import { expectRecovered } from "../support/losses.js";
 import { countRequests, recordResult } from "../support/results.js";
+import { deployCommands } from "./deploy-commands.js";
 import type { Lab } from "./lab.js";
 
 /**
@@ -79,7 +79,7 @@ export function testLab(lab: Lab, stack: string): void {
   });
 
   test.for([0, 1])(
-    "the containers guide's deploy replaces both web servers without losing requests (stopped replicas: %i)",
+    "the guide's deploy replaces both web servers without losing requests (stopped replicas: %i)",
     async (stopped) => {
       await lab.scale(2 + stopped);
       await lab.waitForStatsPage();
@@ -88,7 +88,7 @@ export function testLab(lab: Lab, stack: string): void {
       await lab.waitForStatsPage();
       load = lab.startLoad();
       await load.waitForRequests(100);
-      await lab.project.runCommands(readShellBlock("docs/guides/containers.md", "--scale"));
+      await lab.project.runCommands(deployCommands);
       const since = performance.now();
       await load.waitForRequests(100);
       const report = await load.stop();

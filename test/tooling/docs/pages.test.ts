@@ -52,11 +52,12 @@ test.for(linkedPages)("all links in %s resolve, also in the published package", 
   expect(broken).toEqual([]);
 });
 
-test("the tutorial's update.sh is the README's", () => {
-  expect(readHereDocument("docs/tutorial.md", "update.sh")).toBe(
-    readHereDocument("README.md", "update.sh"),
-  );
-});
+test.for(["docs/tutorial.md", "docs/guides/handlers.md"])(
+  "the update.sh in %s is the README's",
+  (page) => {
+    expect(readHereDocument(page, "update.sh")).toBe(readHereDocument("README.md", "update.sh"));
+  },
+);
 
 test("the tutorial's haproxy.cfg is the README's, apart from comments and the listen address", () => {
   const settings = readHereDocument("README.md", "haproxy.cfg").replaceAll(/ +#.*/g, "");
@@ -93,16 +94,13 @@ test.for(["README.md", "docs/production.md", "docker/site/compose.yaml"])(
   },
 );
 
-test.for(["docker-compose.s6.yml", "s6/web/services/gossipd/run", "s6/ha/services/gossipd/run"])(
-  "the containers guide prints the lab's %s, apart from a header comment",
-  (file) => {
-    const text = readDocPage(`docker/lab/${file}`).replace(/^(?:# .*\n)+\n/, "");
-    const blocks = ["yaml", "text"].flatMap((language) =>
-      readCodeBlocks("docs/guides/containers.md", language),
-    );
-    expect(blocks).toContain(text);
-  },
-);
+// The Docker tests build the README's lines.
+test("the containers guide's Dockerfile is the README's, with an application and a health check", () => {
+  const [dockerfile = ""] = readCodeBlocks("docs/guides/containers.md", "dockerfile");
+  expect(dockerfile.replaceAll(/^(?:FROM|WORKDIR|COPY \.|HEALTHCHECK) .*\n/gm, "")).toBe(
+    readCodeBlocks("README.md", "dockerfile").join(""),
+  );
+});
 
 test("the index links to every page", () => {
   const index = "docs/README.md";

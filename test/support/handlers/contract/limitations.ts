@@ -1,7 +1,6 @@
 /**
  * The only excuses for a proxy that ends with the wrong list. Each is a row under "Limitations" in
- * docs/guides/handlers.md or docs/reference/handlers.md, and applies only if its cause has occurred
- * in the history.
+ * docs/reference/handlers.md, and applies only if its cause has occurred in the history.
  *
  * Do not add or widen one to make a failure go away. Fix the dispatcher instead.
  */

@@ -174,8 +174,8 @@ test("a rolling restart behind a slow first handler ends with every server in th
 });
 
 test.for(limitations)("the manual lists the limitation $quote", ({ quote }) => {
-  const sections = ["docs/guides/handlers.md", "docs/reference/handlers.md"].map(
-    (page) => readFileSync(page, "utf8").split(/^#+ Limitations.*$/m)[1],
+  const [, section] = readFileSync("docs/reference/handlers.md", "utf8").split(
+    "\n## Limitations\n",
   );
-  expect(sections.join("\n")).toContain(quote);
+  expect(section).toContain(quote);
 });
