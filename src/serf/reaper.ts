@@ -44,6 +44,9 @@ function resendLeaveIntent(
  * Looks for the members that have failed, and for those that asked for it when they left. The two kinds
  * are drawn separately, because the members of a scale-in would otherwise take most of the attempts
  * that heal a partition.
+ *
+ * Only the gossipd agents that were running when a member left know of its request. They look for it
+ * until `force-leave`, `reconnect_timeout` or `tombstone_timeout`.
  */
 function reconnect(ctx: SerfContext, now: Instant): void {
   const { membership } = ctx;

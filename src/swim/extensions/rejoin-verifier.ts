@@ -31,7 +31,8 @@ interface RejoinClaim {
  * member has acked a ping for its name, directly or through a relay.
  *
  * How it can go wrong. Such a rejoin takes one more round trip. A member that does not ack within a
- * probe interval stays failed until the next alive message, or until it pings this node.
+ * probe interval stays failed until the next alive message, or until it pings this node. Serf agents
+ * do not make this check, and neither does a node that never knew the member or has reaped it.
  *
  * Setting `SwimConfig.verifyRejoins` to false disables the extension.
  */

@@ -51,7 +51,8 @@ export interface AddressSituation {
  *
  * How it can go wrong. An uplink that was configured after the agent started counts as new during
  * the first outage, so the agent moves to it and back. With two interfaces in one subnet, even a short
- * outage causes a move.
+ * outage causes a move. If the other address still works when the agent moves back, Serf agents see
+ * the member leave for about three seconds, and so can a peer that loses a packet during the move.
  *
  * A specific address in `-bind` or `-advertise` disables the extension.
  */

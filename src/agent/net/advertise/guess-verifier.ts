@@ -55,7 +55,10 @@ export interface GuessVerifierDeps {
  * is thus only replaced by one that is known to work. A host with one address sends no extra packet.
  *
  * How it can go wrong. An address whose network is down during the first contact is replaced. Serf
- * 0.8 sends every ack to the packet's source, and so confirms any guess.
+ * 0.8 sends every ack to the packet's source, and so confirms any guess. An agent that joins verifies
+ * its guess first. One that is contacted instead, or that rejoins through its snapshot, has already
+ * announced it, so handlers get a join at the wrong address, a departure and another join. Serf agents
+ * then log a name conflict, and accept the correction about 5 s later. The correction is not stored.
  *
  * `-iface`, or a specific address in `-bind` or `-advertise`, disables the extension.
  */

@@ -10,6 +10,9 @@ import type { HostSubnet } from "../sockets/interfaces.js";
  * A seed address on this host shows which network the cluster uses, but it may be a virtual IP that
  * later moves to another host. If it is the host's only address on that network, as after DHCP or on
  * a VPN, it is the primary address itself. The `advertised` address is kept if it is on that network.
+ *
+ * Peers may be able to reach only the seed address. If the route to the first peer has that source,
+ * `GuessVerifier` corrects the choice. Otherwise, as with a plain /32, the operator must set `-advertise`.
  */
 export function choosePrimaryIp(
   ip: Bytes,

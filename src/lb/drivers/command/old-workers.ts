@@ -76,7 +76,8 @@ const unknownUse = { inUse: 0, hasUncountedConnections: true, isOnlyInOldWorkers
 
 /**
  * Inspections take at most one part in this many of the time, after a burst of {@link inspectionBurst}.
- * Their cost grows with the number of processes and sockets on the host.
+ * Their cost grows with the number of processes and sockets on the host. With tens of thousands of
+ * sockets, a drain can therefore end up to 2.5 s later.
  */
 const inspectionPeriod = 5;
 const inspectionBurst: Millis = 500;
@@ -114,6 +115,9 @@ const remoteProxyRemedies = {
  * A server is in use while an old worker can send it a request, or another process in the agent's
  * network namespace is connected to it. If neither a new worker nor a connection is ever seen, the
  * proxy may have an admin API or run elsewhere, so the server is assumed to be in use for `linger`.
+ *
+ * The sockets do not show which servers an old worker has, so its stream to any server can delay a
+ * drain until the deadline. For nginx, a client with a request to another server does not count.
  */
 export class GenericOldWorkers {
   readonly #config: BalancerConfig;

@@ -8,6 +8,8 @@ import { indexMembers } from "./pool-judge.js";
  * since. A one-off job under `gossipd run` is such a member, and so is a server that fails to start.
  *
  * A member is identified by its name, so a server that has been ready does not count after a restart.
+ * A reload that changes the balancer's configuration replaces the tracker, so the members that have
+ * left by then are reported like any others.
  */
 export class NeverReadyTracker {
   /** Bounded by the member list. */
