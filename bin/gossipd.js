@@ -4,6 +4,7 @@
 # This file is both a shell script and a JavaScript program. Node.js applies NODE_OPTIONS before it
 # runs any code, so only a shell can keep an application's options out of gossipd. See
 # src/cli/launcher-environment.ts. docker/image/gossipd.sh contains the same commands.
+# The commands agent and simulate start no application, so they keep NODE_OPTIONS.
 export GOSSIPD_SAVED_NODE_OPTIONS="${NODE_OPTIONS+=$NODE_OPTIONS}"
 case $1 in
   agent | simulate) ;;

@@ -295,6 +295,9 @@ export class ApplicationProcess {
  * Whether SIGTERM for the `remaining` processes is worse than the stop that the killed main process
  * did not forward. A server then gets the wrong signal, or its workers are signalled behind its back.
  * Processes without a parent among them get only the signal that they expect.
+ *
+ * `npm start` is such a main process. It runs the server below a shell, and npm 9.6.7 to 10.2 forwards
+ * no signal at all.
  */
 function isServerBypassed(stopSignal: NodeJS.Signals, remaining: readonly ProcessEntry[]): boolean {
   if (stopSignal !== "SIGTERM") return remaining.length > 0;

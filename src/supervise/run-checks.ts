@@ -97,6 +97,7 @@ async function checkTcp(host: string, port: number, timeout: Millis): Promise<Ch
 async function checkHttp(url: string, timeout: Millis): Promise<CheckResult> {
   const describe = (failure: CheckFailure): CheckFailure =>
     failure && { ...failure, message: `GET ${redactUrl(url)}: ${failure.message}` };
+  // The body is not read, but the application still does the work of a whole request.
   const probe = await startUrlProbe(url, Math.max(timeout, lateResponseLimit), describeStatus);
   const result = probe.result.catch(describeError).then(describe);
   if (await resolvesWithin(timeout, result)) return { failure: await result };

@@ -225,6 +225,8 @@ export class Subprocess {
 /**
  * Hands a pipe over to a process that reads it until the last writer has closed it. Without a reader
  * that outlives gossipd, the writers would get SIGPIPE when it exits. Resolves when that process has ended.
+ *
+ * A run that is in progress when the agent is killed has no such reader.
  */
 function discardOutput(stream: Readable): Promise<unknown> {
   const reader = trySyscall(() =>

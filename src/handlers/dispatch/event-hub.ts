@@ -252,6 +252,9 @@ export class EventHub {
   /**
    * Leaves queued user events to the next start, and returns their number. That start gets all newer
    * events too, so an event is deferred only if no script or consumer has seen it or a newer one.
+   *
+   * A deferred event is still lost if a newer one overtakes it after the restart, or if the agent is
+   * embedded. Its handler can start while one that has outlived this agent is running.
    */
   #deferUserEvents(): number {
     const { backlog, deferUserEvents } = this.#ctx;

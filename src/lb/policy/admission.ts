@@ -70,6 +70,8 @@ function isServingUnchecked(
   { state }: PoolEntry,
   wasVerified: boolean | undefined,
 ): boolean {
+  // A handler pool's first list therefore has every ready server, except those that have already
+  // failed their health check.
   if (wasVerified === undefined) return pool.assumesServersInProxy === true;
   return !wasVerified && state.name === "alive";
 }

@@ -20,7 +20,10 @@ type Condition = Degradation | "ready";
  */
 const recoveryPeriod: Millis = seconds(10);
 
-/** Decides over time which degraded servers a pool uses. */
+/**
+ * Decides over time which degraded servers a pool uses. Servers notice a shared problem at different
+ * times, so the first ones can leave rotation briefly until the others follow.
+ */
 export class DegradedServerTracker {
   readonly #slow = new RecoveryTracker("slow");
   readonly #failing = new RecoveryTracker("failing");

@@ -32,6 +32,9 @@ const initialJoinPeriod: Millis = seconds(2);
  * that contact, and it is too low if the first peer had just started too. With
  * a snapshot that may omit skipped events, that cut-off applies only if there are seeds, as in Serf.
  *
+ * As in Serf, a snapshot records only the event clock. After a restart, the events of a partition's
+ * quieter side therefore count as seen until that side's clock catches up.
+ *
  * `-replay` disables the extension.
  */
 export class EventCutoff {

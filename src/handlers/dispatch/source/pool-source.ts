@@ -54,7 +54,10 @@ interface KeptServer {
   readonly isReported: boolean;
 }
 
-/** The longest delay between retries. It is shorter while a drain is waiting for the departure. */
+/**
+ * The longest delay between retries. They back off because a rejected reload can pause a proxy, but
+ * less while a drain is waiting for the departure.
+ */
 const maxRetryDelay = { drain: seconds(5), other: seconds(30) } as const;
 
 /** How long the first user events wait for a pool that is starting. */

@@ -151,6 +151,7 @@ export class ServerLists {
     );
 
     // If there are too many, they take turns, so that some list lacks the one that causes the failure.
+    // If most servers are new, it can take minutes to find a list that lacks several rejected ones.
     const getLastOmission = (join: ChangeDelivery): number => this.#lastOmissions.get(join) ?? 0;
     const omitted = suspects
       .sort((a, b) => getLastOmission(a) - getLastOmission(b))
