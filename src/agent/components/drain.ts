@@ -23,7 +23,7 @@ import type { LocalTagStore } from "../member/local-tags.js";
 import { startQuery } from "../member/start-query.js";
 import { monotonicNow, type SerfDriver } from "../net/sockets/driver.js";
 import type { LbComponent } from "./lb-component.js";
-import { type DrainOutcome, hadOpenRequests, judgeDrain } from "./stop-report.js";
+import { type DrainOutcome, judgeDrain, mayNeedLongerDrain } from "./stop-report.js";
 
 /**
  * How long to wait after `drain_timeout` for the balancers to confirm that they have closed the
@@ -130,6 +130,7 @@ export class DrainCoordinator {
   #report(ack: BalancerDrainAck, elapsedMs: Millis, timeout: Millis): void {
     const { log } = this.#context;
     const { balancer, closed, done, emptied, inUse, member, paused, state, warning } = ack;
+    const advice = mayNeedLongerDrain(ack, elapsedMs >= timeout) && { remedy: expiredDrainRemedy };
     if (emptied !== undefined)
       log.warn(
         { balancer, member, pools: emptied },
@@ -145,7 +146,7 @@ export class DrainCoordinator {
           ...(paused && { paused }),
           elapsedMs,
           ...(warning && { reason: warning }),
-          ...(hadOpenRequests(ack) && { remedy: expiredDrainRemedy }),
+          ...advice,
         },
         "load balancer did not finish draining this member",
       );
@@ -160,10 +161,8 @@ export class DrainCoordinator {
       "load balancer finished draining this member",
     );
     if (warning === undefined) return;
-    // More time does not help against a warning that came before the deadline.
-    const hasExpired = elapsedMs >= timeout;
     log.warn(
-      { balancer, member, reason: warning, ...(hasExpired && { remedy: expiredDrainRemedy }) },
+      { balancer, member, reason: warning, ...advice },
       "load balancer may still send requests to this member",
     );
     this.warnings.push(`${balancer} on ${member}: ${warning}`);

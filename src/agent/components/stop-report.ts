@@ -29,6 +29,14 @@ export function judgeDrain(
   return acks.length > 0 ? "confirmed" : "no-balancer";
 }
 
+/**
+ * Whether a longer drain could have avoided the problem that a balancer has reported. It does not
+ * help against a warning that came before the deadline.
+ */
+export function mayNeedLongerDrain(ack: BalancerDrainAck, hasExpired: boolean): boolean {
+  return ack.done ? hasExpired : hadOpenRequests(ack);
+}
+
 /** Logs the result of a stop, as a warning if a request or the application's clean-up may be lost. */
 export function logStopReport(
   log: StructuredLogger,
@@ -45,6 +53,6 @@ export function logStopReport(
  * At the deadline, the built-in balancer closes the requests and a handler pool leaves them open.
  * Requests to a server that is still in rotation do not count, because no timeout would end them.
  */
-export function hadOpenRequests({ closed = 0, inUse, state }: BalancerDrainAck): boolean {
+function hadOpenRequests({ closed = 0, inUse, state }: BalancerDrainAck): boolean {
   return closed > 0 || (state === "draining" && inUse > 0);
 }

@@ -1,5 +1,9 @@
 import { expect, test } from "vitest";
-import { judgeDrain, logStopReport } from "../../../../src/agent/components/stop-report.js";
+import {
+  judgeDrain,
+  logStopReport,
+  mayNeedLongerDrain,
+} from "../../../../src/agent/components/stop-report.js";
 import { RecordedLog } from "../../../support/recorded-log.js";
 
 const out = { state: "out", inUse: 0, done: true };
@@ -41,5 +45,20 @@ test.for([
     expect(log.lines).toMatchObject([
       { level, fields: { clean: level === "info", drain, application: outcome } },
     ]);
+  },
+);
+
+test.for([
+  [{ done: false, state: "draining", inUse: 1 }, true, true],
+  [{ done: false, state: "serving", inUse: 1 }, true, false],
+  [{ done: false, state: undefined, inUse: 0 }, true, false],
+  [{ done: true, state: "out", inUse: 0, warning: "has clients" }, true, true],
+  [{ done: true, state: "out", inUse: 0, warning: "may have kept it" }, false, false],
+] as const)(
+  "the response %j (deadline passed: %s) calls for a longer drain: %s",
+  ([ack, hasExpired, expected]) => {
+    expect(mayNeedLongerDrain({ member: "lb", balancer: "edge", ...ack }, hasExpired)).toBe(
+      expected,
+    );
   },
 );
