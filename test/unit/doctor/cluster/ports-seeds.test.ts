@@ -113,7 +113,9 @@ test("distinguishes mismatched keys from encryption on only one side", async () 
   expect(formatProblems(await probeAndCheck([encryptedSeed], createKeyring(2)))).toContain(
     "uses a different encryption key",
   );
-  expect(formatProblems(await probeAndCheck([encryptedSeed]))).toContain("requires encryption");
+  const withoutKey = formatProblems(await probeAndCheck([encryptedSeed]));
+  expect(withoutKey).toContain("requires encryption");
+  expect(withoutKey).toContain("in keyring_file or GOSSIPD_ENCRYPT_KEY");
   expect(formatProblems(await probeAndCheck([plaintextSeed], createKeyring(2)))).toContain(
     "does not use encryption, but this agent does",
   );
