@@ -16,9 +16,14 @@ x-cluster: &cluster
   # The status page and the metrics. Do not publish this port.
   GOSSIPD_HTTP_ADDR: 0.0.0.0:7380
 
+# This limits each container's log to 50 MB. It overrides the daemon's log driver: to keep that, delete the services' "logging" lines.
+x-logging: &logging
+  driver: json-file
+  options: { max-size: 10m, max-file: "5" }
+
 services:
   # The balancer keeps the default timeouts, because the site is down while its only balancer waits for
-  # long requests. With two balancers, give each the three timeouts above, and its own hostname and volume.
+  # long requests. On several hosts, compose.hosts.yaml gives it the time to finish them.
   balancer:
     build: balancer
     # The member's name. If it changed with the container, every later stop would warn about the former one.
@@ -28,12 +33,13 @@ services:
       GOSSIPD_RETRY_JOIN: web
     ports: ["8000:8000"]
     volumes: ["balancer:/var/lib/gossipd"]
+    logging: *logging
     restart: unless-stopped
 
   # Replicas are named after their container IDs, so set no hostname, container_name or published port.
   web:
     build: web
-    # deploy.sh ends with this many replicas.
+    # deploy.sh ends with this many replicas. On several hosts, each host has one.
     scale: 2
     environment:
       <<: *cluster
@@ -44,6 +50,7 @@ services:
     # The application's needs, plus 0.05 cores and 128 MiB for the agent.
     cpus: 1
     mem_limit: 512m
+    logging: *logging
     restart: unless-stopped
 
 volumes:

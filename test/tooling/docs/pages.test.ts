@@ -72,11 +72,12 @@ test("the site's update.sh is the README's", () => {
   );
 });
 
-test("the site's haproxy.cfg is the tutorial's, apart from comments and timeout server", () => {
+test("the site's haproxy.cfg is the tutorial's, apart from comments and what applications need", () => {
+  const site = readDocPage("docker/site/balancer/haproxy.cfg")
+    .replaceAll(/^ *#.*\n| +#.*/gm, "")
+    .replaceAll(/^ +(timeout tunnel|option forwardfor|log stdout|option httplog)\b.*\n/gm, "");
   const settings = readHereDocument("docs/tutorial.md", "haproxy.cfg");
-  expect(readDocPage("docker/site/balancer/haproxy.cfg").replaceAll(/^#.*\n| +#.*/gm, "")).toBe(
-    settings.replace("timeout server 30s", "timeout server 35s"),
-  );
+  expect(site).toBe(settings.replace("timeout server 30s", "timeout server 35s"));
 });
 
 test("the site's balancer image is the tutorial's, apart from how it gets the scripts", () => {
