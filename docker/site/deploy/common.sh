@@ -1,0 +1,84 @@
+# shellcheck shell=sh
+# The options, the state that all steps share, and access to Docker.
+
+# The host that Docker commands go to. It is empty for the engine that this shell uses anyway.
+host=
+# How far the deploy has come, which decides what an early exit must undo.
+phase=preparing
+# The reason for an early exit. A step sets it before a command that can fail.
+failure=
+# The exit status of a deploy that finishes.
+result=0
+
+warn() {
+  echo "deploy.sh: $*" >&2
+}
+
+# Exits before the deploy has begun.
+fail() {
+  warn "$@"
+  exit 1
+}
+
+# Ends a deploy that has begun. The EXIT trap rolls back, and prints the reason last.
+abort() {
+  failure=$*
+  exit 1
+}
+
+read_options() {
+  [ $# = 0 ] || fail "expected no arguments (usage: [START_TIMEOUT=SECONDS] [WATCH_TIME=SECONDS] [SERVICE=balancer] ./deploy.sh)"
+  start_timeout=${START_TIMEOUT:-60}
+  start_timeout=${start_timeout%s}
+  case $start_timeout in
+    '' | 0* | *[!0-9]*) fail "START_TIMEOUT must be a number of seconds, not \"$START_TIMEOUT\"" ;;
+  esac
+  watch_time=${WATCH_TIME:-15}
+  watch_time=${watch_time%s}
+  case $watch_time in
+    '' | 0?* | *[!0-9]*) fail "WATCH_TIME must be a number of seconds, not \"$WATCH_TIME\"" ;;
+  esac
+}
+
+docker() {
+  if [ -n "$host" ]; then
+    command docker --host "ssh://$host" "$@"
+  else
+    command docker "$@"
+  fi
+}
+
+inspect() {
+  docker inspect --format "$1" "$2"
+}
+
+# on HOST COMMAND...: runs a command or function for another host, in a subshell.
+on() (
+  host=$1
+  shift
+  "$@"
+)
+
+# contains LIST WORD
+contains() {
+  for list_item in $1; do
+    [ "$list_item" != "$2" ] || return 0
+  done
+  return 1
+}
+
+# without WORD LIST: prints the other words of the list, one on each line.
+without() {
+  for list_item in $2; do
+    [ "$list_item" = "$1" ] || echo "$list_item"
+  done
+}
+
+count_words() {
+  echo $(($(echo "$1" | wc -w)))
+}
+
+# join_words SEPARATOR LIST
+join_words() {
+  echo "$2" | xargs | tr ' ' "$1"
+}

@@ -1,0 +1,55 @@
+# shellcheck shell=sh
+# Reads the site's settings from "docker compose config", which merges all files and prints them in a fixed layout.
+
+read_config() {
+  config=$(docker compose config) || exit 1
+  project=$(printf '%s\n' "$config" | sed -n 's/^name: //p' | unquote)
+  [ -n "$project" ] || fail '"docker compose config" prints no project name; upgrade to Docker Compose 2.24 or later'
+}
+
+unquote() {
+  tr -d "\"'"
+}
+
+# Prints a variable as Compose reads it, from the environment or .env.
+read_variable() {
+  printf 'services: {}\nx-value: "%s"\n' "\${$1:-}" |
+    docker compose --project-name "$project" --file - config | sed -n 's/^x-value: //p' | unquote
+}
+
+print_service() {
+  printf '%s\n' "$config" | awk -v header="  $1:" '
+    /^[^ ]/ { is_in_services = $0 == "services:" }
+    /^ ? ?[^ ]/ { is_selected = is_in_services && $0 == header }
+    is_selected'
+}
+
+# read_setting SERVICE KEY
+read_setting() {
+  print_service "$1" | sed -n "s/^    $2: //p" | unquote
+}
+
+# read_nested_setting SERVICE KEY: reads a key one level further down, such as a variable.
+read_nested_setting() {
+  print_service "$1" | sed -n "s/^      $2: //p" | tail -n 1 | unquote
+}
+
+has_build() {
+  print_service "$1" | grep -q '^    build:'
+}
+
+read_image_name() (
+  name=$(read_setting "$1" image)
+  echo "${name:-$project-$1}"
+)
+
+# Prints SERVICE:CONDITION for each dependency of a service. An optional one may be disabled by its profile.
+list_dependencies() (
+  dependencies=$(print_service "$1" | unquote | awk '
+    /^    [^ ]/ { is_selected = $1 == "depends_on:" }
+    is_selected && /^      [^ ]/ { name = $1 }
+    is_selected && $1 == "condition:" { print name $2 }')
+  for dependency in $dependencies; do
+    [ -z "$(print_service "${dependency%:*}")" ] || echo "$dependency"
+  done
+)

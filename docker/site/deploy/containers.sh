@@ -1,0 +1,88 @@
+# shellcheck shell=sh
+# Lists, stops and removes containers, and keeps their logs.
+
+removed_containers=
+
+# list_containers SERVICE [OPTION...]: lists them newest first, without those of "docker compose run".
+list_containers() (
+  name=$1
+  shift
+  docker ps --all --format '{{.ID}}' --filter "label=com.docker.compose.project=$project" \
+    --filter "label=com.docker.compose.service=$name" --filter label=com.docker.compose.oneoff=False "$@"
+)
+
+list_running_containers() {
+  list_containers "$1" --filter status=running
+}
+
+# Lists the containers of the deployed service that are not in $old.
+list_new_containers() (
+  containers=$(list_containers "$service") || exit
+  for id in $containers; do
+    contains "$old" "$id" || echo "$id"
+  done
+)
+
+# Succeeds if none of the containers in $1 has exited since its start, and fails with status 2 if that is unknown.
+are_running_without_restart() (
+  for id in $1; do
+    state=$(inspect '{{.State.Status}} {{.RestartCount}}' "$id") || exit 2
+    [ "$state" = 'running 0' ] || exit 1
+  done
+)
+
+# Stops the containers in $1 together.
+stop_containers() {
+  for id in $1; do
+    stop_container "$id" >/dev/null &
+  done
+  wait
+}
+
+# A container that is draining may have been sent SIGTERM already, and a second signal would kill its application.
+# "gossipd leave" joins a stop that is in progress, or else starts one.
+stop_container() {
+  if is_draining "$1"; then
+    docker update --restart no "$1"
+    docker exec "$1" gossipd leave 2>&1 || :
+    docker wait "$1"
+  else
+    docker stop "$1"
+  fi
+}
+
+# Reports on the stopped containers in $1, and removes them.
+retire_containers() {
+  for id in $1; do
+    report_stop "$id" || result=2
+    remove_container "$id"
+    echo "  Log: $log"
+  done
+}
+
+# Stops and removes the new containers in $1. The end of the last log, without the agent's routine lines,
+# usually shows why they failed.
+discard_containers() {
+  [ -n "$1" ] || return 0
+  stop_containers "$1"
+  for id in $1; do
+    remove_container "$id"
+    echo "Removed the new container $id. Log: $log" >&2
+  done
+  awk '/application/ || !/\[INFO\]|"level":"info"|^==>/' "$log" | tail -n 25 >&2
+}
+
+remove_container() {
+  log=logs/$(date +%Y%m%d-%H%M%S)-$1.log
+  docker logs "$1" >"$log" 2>&1 || warn "cannot save the log of $1 in $log"
+  if docker rm "$1" >/dev/null; then
+    removed_containers="$removed_containers $1"
+  else
+    result=2
+  fi
+}
+
+# The pattern matches only the files of remove_container, because the directory may have others.
+remove_old_logs() {
+  find logs/. -maxdepth 1 -type f -mtime +30 | grep -E '^logs/\./[0-9]{8}-[0-9]{6}-[0-9a-f]{12}\.log$' | xargs rm -f
+}

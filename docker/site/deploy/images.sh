@@ -1,0 +1,83 @@
+# shellcheck shell=sh
+# Builds the images, gives their names back to the previous ones after a failure, and removes unused ones.
+
+# The jobs whose previous image is kept.
+jobs_with_kept_image=
+
+# Prints nothing if there is no such image.
+read_image_id() {
+  docker image inspect --format '{{.Id}}' "$1" 2>/dev/null || :
+}
+
+print_previous_name() {
+  echo "$project-$1:previous" | tr '[:upper:]' '[:lower:]'
+}
+
+# With the containerd image store, a build drops the image whose name it takes, unless that has a second name.
+keep_images() {
+  image=$(read_image_name web)
+  running_name=$image
+  running_image=$(read_image_id "$image")
+  # After an interrupted deploy, the oldest container that is not on its way out has the release to keep.
+  for id in $(list_running_containers web); do
+    is_draining "$id" && continue
+    running_name=$(inspect '{{.Config.Image}}' "$id")
+    running_image=$(inspect '{{.Image}}' "$id")
+  done
+  keep_image web "$running_image" || :
+  for job in $(list_jobs); do
+    if keep_image "$job" "$(read_image_id "$(read_image_name "$job")")"; then
+      jobs_with_kept_image="$jobs_with_kept_image $job"
+    fi
+  done
+}
+
+# keep_image SERVICE ID: fails if the image is gone, or if the service is about to run the previous one again.
+keep_image() {
+  previous_name=$(print_previous_name "$1")
+  [ -n "$2" ] && [ "$previous_name" != "$(read_image_name "$1")" ] && docker tag "$2" "$previous_name" 2>/dev/null
+}
+
+# An image without "build:" is pulled only if its policy asks for that, because it may have been loaded or tagged
+# by hand. The pull precedes the jobs, which may use the same image.
+build_images() {
+  failure="the build failed"
+  for name in "$service" $(list_jobs); do
+    if has_build "$name"; then
+      docker compose build "$name"
+    elif [ "$(read_setting "$name" pull_policy)" = always ]; then
+      docker compose pull "$name" || abort "the image of $name could not be pulled"
+    fi
+  done
+}
+
+# Keeps "docker compose up" from starting a broken image. A job that has succeeded keeps its new image,
+# because the previous one may reject the new state of the database.
+restore_images() {
+  for job in $jobs_with_kept_image; do
+    contains "$finished_jobs" "$job" || docker tag "$(print_previous_name "$job")" "$(read_image_name "$job")"
+  done
+  if [ "$running_name" != "$image" ]; then
+    warn "the web service still names the image $image. Change it back to $running_name before you run \"docker compose up\"."
+  elif [ -z "$running_image" ] || [ "$running_image" = "$(read_image_id "$image")" ]; then
+    return 0
+  elif ! docker tag "$running_image" "$image"; then
+    warn "the running release's image is gone, so \"docker compose up\" would start the new one. Deploy a working release first."
+  elif ! has_build web; then
+    warn "$image is the running release's image again. Pull or load the new one before the next deploy."
+  fi
+}
+
+# Deploying only a changed setting is legitimate, but the user may expect a newer image from a registry.
+report_unchanged_image() {
+  ! has_build web || return 0
+  [ "$(read_image_id "$image")" = "$running_image" ] || return 0
+  echo "The image $image is unchanged, so only the settings can be new."
+  [ "$(read_setting web pull_policy)" = always ] ||
+    echo 'To fetch a newer image of that name from its registry, give the web service "pull_policy: always".'
+}
+
+# Removes this project's images that have neither a name nor a container.
+prune_images() {
+  docker image prune --force --filter "label=com.docker.compose.project=$project" >/dev/null
+}

@@ -1,0 +1,190 @@
+# shellcheck shell=sh
+# The steps of a deploy on several hosts. A host has one container of a service, because that uses the host's
+# ports, so the old one must stop before the new one starts.
+
+# The hosts that have the new release, and those that still need it, in order.
+finished_hosts=
+pending_hosts=
+# The hosts that served when the deploy began.
+serving_hosts=
+
+# The hosts that serve nothing come first, so that they can stand in for the others.
+plan_rollout() {
+  [ "$service" = web ] || choose_expected_servers
+  for host in $hosts; do
+    if ! is_serving 5s >/dev/null 2>&1; then
+      pending_hosts="$pending_hosts $host"
+    elif has_working_release; then
+      echo "$host: already has this release"
+      finished_hosts="$finished_hosts $host"
+    else
+      serving_hosts="$serving_hosts $host"
+    fi
+  done
+  pending_hosts=$(echo "$pending_hosts $serving_hosts" | xargs)
+  # A refusal must precede the jobs, which cannot be undone.
+  host=${pending_hosts%% *}
+  [ -z "$host" ] || require_spare
+}
+
+# A deploy that was cut off may have left the old container beside the new one, which is then unverified.
+has_working_release() (
+  containers=$(list_containers "$service") || exit
+  [ "$(read_running_release)" = "$release" ] && are_running_without_restart "$containers"
+)
+
+run_jobs_on_first_host() {
+  host=${web_hosts%% *}
+  copy_job_images
+  run_jobs
+}
+
+# Keeps a release that crashes only after its watch from reaching further hosts.
+check_finished_hosts() {
+  for address in $finished_hosts; do
+    on "$address" check_finished_host || abort "the release no longer runs on $address, or has crashed there since its start"
+  done
+}
+
+check_finished_host() {
+  is_reachable "$host" && has_working_release
+}
+
+# The oldest container that has run has the last release that a deploy verified, so a rollback starts that one.
+create_container() {
+  failure="cannot create the new container on $host"
+  for id in $(list_containers "$service" --filter status=created); do
+    docker rm "$id" >/dev/null
+  done
+  old=$(list_containers "$service")
+  fallback=$(echo "$old" | tail -n 1)
+  new=
+  phase=creating
+  compose_for_host "$host" "$(list_seeds)" up --no-start --no-deps --no-recreate --no-build \
+    --scale "$service=$(($(count_words "$old") + 1))" "$service"
+  new=$(list_new_containers)
+  [ -n "$new" ] || abort "Compose created no container on $host"
+}
+
+replace_container() {
+  phase=replacing
+  failure="cannot stop the old container on $host"
+  if [ -n "$old" ]; then
+    echo "$host: replacing $service"
+    stop_containers "$old"
+    is_reachable "$host" || abort "the connection to $host was lost"
+    running=$(list_running_containers "$service")
+    [ -z "$running" ] || exit 1
+  fi
+  failure="cannot start the new container on $host"
+  docker start "$new" >/dev/null
+  echo "$host: $(describe_wait "$watch_time")"
+  await_serving "$new" "$watch_time" is_serving || abort "$host: $failure"
+  phase=deploying
+  finished_hosts="$finished_hosts $host"
+  # Only the first host is watched.
+  watch_time=0
+}
+
+retire_old_containers() {
+  failure="cannot remove the old container on $host"
+  retire_containers "$old"
+  remove_unused_images || warn "cannot remove the unused images on $host"
+}
+
+report_rollout() {
+  set +e
+  is_verified=true
+  for host in $hosts; do
+    verify_host || is_verified=false
+  done
+  verify_members || is_verified=false
+  if [ "$is_verified" = true ]; then
+    report_result
+  else
+    result=2
+  fi
+}
+
+verify_host() {
+  if is_reachable "$host" && is_serving 10s >/dev/null && has_working_release; then return 0; fi
+  warn "the release is deployed, but on $host it has crashed, stopped serving or become unreachable since. See: DOCKER_HOST=ssh://$host docker compose logs $service"
+  return 1
+}
+
+# A member that is not in the inventory gets requests, but no releases.
+verify_members() {
+  if ! members=$(ask_any_host members -status alive); then
+    warn "the release is deployed, but no agent lists the members"
+    return 1
+  fi
+  strays=
+  for name in $(echo "$members" | awk '/[ ,]role=web(,| *$)/ || /^balancer-/ { print $1 }'); do
+    contains "$web_hosts" "${name#web-}" || contains "$balancer_hosts" "${name#balancer-}" || strays="$strays $name"
+  done
+  [ -n "$strays" ] || return 0
+  warn "the release is deployed, but these live members are not in the inventory and did not get it:$strays. List their hosts in .env, or stop them with \"docker compose down\"."
+  return 1
+}
+
+roll_back_host() {
+  if ! is_reachable "$host"; then
+    warn "cannot roll back, because $host is unreachable. Deploy again when it responds."
+    return
+  fi
+  if [ "$phase" = creating ]; then
+    for id in $(list_new_containers); do
+      docker rm "$id" >/dev/null
+    done
+  else
+    echo "$host: rolling back" >&2
+    discard_containers "$new"
+    restart_fallback
+  fi
+  remove_unused_images
+}
+
+restart_fallback() {
+  if [ -z "$fallback" ]; then
+    # The name may not return, and a departed balancer would leave every later drain unconfirmed.
+    prune_member ask_any_host "$service-$host"
+    return
+  fi
+  # An interrupted stop continues in the engine, and Docker would not start a container that is still running.
+  stop_containers "$old"
+  restart_policy=$(read_setting "$service" restart)
+  [ -z "$restart_policy" ] || docker update --restart "$restart_policy" "$fallback" >/dev/null
+  if ! docker start "$fallback" >/dev/null; then
+    warn "cannot start the old container $fallback on $host again"
+  elif contains "$serving_hosts" "$host" && ! (await_serving "$fallback" 0 is_serving); then
+    warn "the old container $fallback on $host was started again, but does not serve"
+  fi
+}
+
+# Runs at every exit, also after an error or a signal. The phase decides the exit status.
+finish_on_several_hosts() {
+  set +e
+  trap '' INT TERM HUP PIPE
+  reason=${failure:-a Docker command failed}
+  remove_job
+  case $phase in creating | replacing) roll_back_host ;; esac
+  case $phase in preparing | finished) ;; *) list_releases >&2 ;; esac
+  unlock_site
+  [ -z "$release" ] || on '' prune_images
+  remove_old_logs
+  case $phase in
+    preparing)
+      warn "nothing was changed: $reason"
+      result=1 ;;
+    finished)
+      if [ "$failure" = interrupted ]; then
+        warn "the release is deployed, but its final check was interrupted"
+        result=2
+      fi ;;
+    *)
+      warn "the deploy stopped: $reason"
+      result=1 ;;
+  esac
+  unlock_directory
+  exit "$result"
+}
