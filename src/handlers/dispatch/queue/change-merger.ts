@@ -4,7 +4,7 @@ import { type Arrival, type ChangeDelivery, isNonEmpty } from "../delivery.js";
 import { type Handler, type HandlerGroup, isStateHandler } from "../handler.js";
 import type { ChangeQueue } from "./change-queue.js";
 import { type ConflictFinder, indexDepartures } from "./departure-index.js";
-import { cancelUpdateRepeats, listOwedReloads } from "./repeats.js";
+import { cancelUpdateRepeats } from "./repeats.js";
 
 /** One change on its way into the queue of a group. */
 interface Addition {
@@ -54,7 +54,6 @@ export class ChangeMerger {
     if (!isNonEmpty(handlers)) return;
     const { group, followsPool: isPool } = handlers[0];
     let findConflicts: ConflictFinder | undefined;
-    let owedReloads: ReadonlySet<ChangeDelivery> | undefined;
     for (const change of changes) {
       const takers = handlers.filter((handler) => handler.takes(change));
       const pending = this.#listPending(group, change.key);
@@ -66,8 +65,7 @@ export class ChangeMerger {
           break;
         case "join":
           findConflicts ??= this.#indexDeparturesAndFollowers(group);
-          owedReloads ??= listOwedReloads(this.#queue, group);
-          this.#addJoin(addition, findConflicts(change), owedReloads);
+          this.#addJoin(addition, findConflicts(change));
           break;
         case "update":
           this.#addUpdate(addition);
@@ -152,16 +150,9 @@ export class ChangeMerger {
   }
 
   /** `conflicts` are the departures that have the name or the address of the joining member. */
-  #addJoin(
-    addition: Addition,
-    conflicts: readonly ChangeDelivery[],
-    owedReloads: ReadonlySet<ChangeDelivery>,
-  ): void {
+  #addJoin(addition: Addition, conflicts: readonly ChangeDelivery[]): void {
     const { arrival, change, handlers, isPool, pending, takers } = addition;
-    // This join cancels the repeats of the conflicts. If one is the only reload after another server's
-    // join, the group must get this join too, so that the reload handler runs after the group again.
-    const cancelsReload = conflicts.some((departure) => owedReloads.has(departure));
-    const revoked = cancelsReload ? undefined : this.#revokeDeparture(addition);
+    const revoked = this.#revokeDeparture(addition);
 
     // Repeating one of these departures would remove the new member.
     for (const departure of conflicts) departure.markSuperseded();
@@ -236,10 +227,15 @@ export class ChangeMerger {
 
   /**
    * A follower may have left the queue, but a join must still prevent its repeat. The last run of a
-   * removed handler counts for every group, because its own group may get no further joins.
+   * removed handler counts for every group, because its own group may get no further joins. The
+   * followers of a passed join count too, so that a join that cancels one of them is not revocable.
    */
   #indexDeparturesAndFollowers(group: string): ConflictFinder {
-    const pending = [...this.#queue.listForGroup(group), ...this.#queue.listLastRuns()];
+    const pending = [
+      ...this.#queue.listForGroup(group),
+      ...this.#queue.listLastRuns(),
+      ...this.#queue.listPassedJoins(group),
+    ];
     return indexDepartures([...pending, ...pending.flatMap(({ followers }) => followers)]);
   }
 

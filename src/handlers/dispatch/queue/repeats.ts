@@ -5,10 +5,15 @@
 // Departures and updates are repeated. A join never is, because a script may append a line for it.
 // A script that cannot be the reload, such as one that launches a replacement for a failed member,
 // gets no repeats.
+//
+// A join that replaces the last server passes the writer, so a departure is repeated in its place. A
+// returning server can cancel that repeat. In a pool, whatever the later handler runs next therefore
+// also runs after the writer's attempt of the passed join: a departure is repeated, and a join waits
+// (`ChangeOrder`). A change is only cancelled by a newer one, to which the same applies.
 
 import { getProgramName } from "../../../base/text/shell-words.js";
 import type { Instant } from "../../../base/units.js";
-import type { Arrival, ChangeDelivery } from "../delivery.js";
+import { type Arrival, type ChangeDelivery, isPoolChange } from "../delivery.js";
 import { type Handler, isStateHandler } from "../handler.js";
 import type { HandlerSet } from "../handler-set.js";
 import type { ChangeQueue } from "./change-queue.js";
@@ -34,16 +39,24 @@ export function followInPlaceOfJoin(
   departure: ChangeDelivery,
   join: ChangeDelivery,
 ): void {
-  if (!mayReloadProxy(departure.handler, handlers)) return;
-  for (const overtaken of listOvertaken(queue, join)) {
-    if (overtaken.handler.group !== join.handler.group) overtaken.addFollower(departure);
+  const { group } = join.handler;
+  for (const passed of listOvertaken(queue, join)) {
+    if (passed.handler.group === group) continue;
+    if (mayReloadProxy(departure.handler, handlers)) passed.addFollower(departure);
+    // Without a pool, a script may keep one value for all members, which a repeat would erase.
+    if (isPoolChange(join)) queue.addPassedJoin(group, passed);
   }
 }
 
-/** Returns the departures that are to be repeated in place of the joins that a group has pending. */
-export function listOwedReloads(queue: ChangeQueue, group: string): ReadonlySet<ChangeDelivery> {
-  const joins = queue.listForGroup(group).filter(({ type }) => type === "join");
-  return new Set(joins.flatMap(({ followers }) => followers));
+/** Makes a departure that is starting follow the joins that its group has passed. */
+export function followPassedJoins(
+  queue: ChangeQueue,
+  handlers: HandlerSet,
+  starting: ChangeDelivery,
+): void {
+  const { handler, purpose, type } = starting;
+  if (type !== "departure" || purpose === "undo" || !mayReloadProxy(handler, handlers)) return;
+  for (const passed of queue.listPassedJoins(handler.group)) passed.addFollower(starting);
 }
 
 /** Called when a group gets a member's departure, after which an update would restore the member. */

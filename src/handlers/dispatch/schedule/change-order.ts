@@ -5,13 +5,15 @@ import { blocked, type DispatchContext, findLockHolder, immediately } from "../c
 import { type ChangeBatch, type ChangeDelivery, isPoolChange } from "../delivery.js";
 import { type Handler, isStateHandler } from "../handler.js";
 import { type ConflictFinder, indexDepartures } from "../queue/departure-index.js";
-import { followEarlierHandlers } from "../queue/repeats.js";
+import { followEarlierHandlers, followPassedJoins } from "../queue/repeats.js";
 
 /** What many deliveries need to know about the backlog. Each part is computed on first use. */
 interface BacklogSummary {
   findConflicts?: ConflictFinder;
   lastBusyIndex?: number;
   oldestDepartures?: ReadonlyMap<string, number>;
+  /** By the group that has passed them. */
+  passedHandlers?: Map<string, readonly Handler[]>;
 }
 
 /** How long a change waits for a run of another group before it overtakes that group. */
@@ -32,7 +34,8 @@ const maxUndoDelay: Millis = seconds(2);
  *   if that group is slow.
  *
  * A change waits only for changes that arrived before it, or that arrived with it and belong to an
- * earlier handler. It holds no lock meanwhile, so the waits cannot form a cycle.
+ * earlier handler. The exception is a pool's join, which also waits for the joins of earlier handlers
+ * that its group has passed. A change holds no lock meanwhile, so the waits cannot form a cycle.
  */
 export class ChangeOrder {
   readonly #ctx: DispatchContext;
@@ -70,19 +73,22 @@ export class ChangeOrder {
       return (this.#runEnds.get(handler.group) ?? 0) + maxUndoDelay;
     }
 
-    const overtakingTimes = this.#listPredecessors(delivery).map((predecessor) =>
-      this.#getOvertakingTime(delivery, predecessor.handler),
+    const overtakingTimes = this.#listAwaitedHandlers(delivery).map((awaited) =>
+      this.#getOvertakingTime(delivery, awaited),
     );
     return Math.max(immediately, ...overtakingTimes);
   }
 
   /** Records what a batch overtakes. */
   recordStart(batch: ChangeBatch): void {
+    const { backlog, handlers } = this.#ctx;
     for (const delivery of batch) {
-      for (const { handler } of this.#listPredecessors(delivery))
-        this.#recordIfSlow(delivery, handler);
-      followEarlierHandlers(this.#ctx.backlog.changes, this.#ctx.handlers, delivery);
+      for (const awaited of this.#listAwaitedHandlers(delivery))
+        this.#recordIfSlow(delivery, awaited);
+      followEarlierHandlers(backlog.changes, handlers, delivery);
     }
+    // The repeat of one member is enough to reload the proxy.
+    followPassedJoins(backlog.changes, handlers, batch[0]);
   }
 
   recordEnd(group: string): void {
@@ -120,6 +126,28 @@ export class ChangeOrder {
           departure.handler.group === handler.group && departure.firstEventId <= eventId,
       );
     return [...older, ...conflicts];
+  }
+
+  #listAwaitedHandlers(delivery: ChangeDelivery): readonly Handler[] {
+    const { handler, isOnFirstAttempt, type } = delivery;
+    const awaited = this.#listPredecessors(delivery).map((predecessor) => predecessor.handler);
+    if (type !== "join" || !isOnFirstAttempt) return awaited;
+
+    // This join may have cancelled the repeat that was to reload the proxy after a passed join.
+    const passed = this.#listPassedHandlers(handler.group);
+    return [...awaited, ...passed.filter(({ index }) => index < handler.index)];
+  }
+
+  /** Lists the handlers that are about to try a join that a group has passed. */
+  #listPassedHandlers(group: string): readonly Handler[] {
+    this.#summary.passedHandlers ??= new Map();
+    const known = this.#summary.passedHandlers.get(group);
+    if (known !== undefined) return known;
+
+    const joins = this.#ctx.backlog.changes.listPassedJoins(group);
+    const handlers = [...new Set(joins.map(({ handler }) => handler))];
+    this.#summary.passedHandlers.set(group, handlers);
+    return handlers;
   }
 
   #listPredecessors(delivery: ChangeDelivery): readonly ChangeDelivery[] {

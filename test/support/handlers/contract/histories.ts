@@ -58,6 +58,20 @@ function rollingRestartsOf(count: number): fc.Arbitrary<History> {
 
 export const rollingRestarts = fc.oneof(rollingRestartsOf(2), rollingRestartsOf(3));
 
+const churnActions = fc.oneof(
+  action(10, "drain", { index }),
+  action(8, "undrain", { index }),
+  action(1, "leave", { index }),
+  action(1, "crash", { index }),
+  action(2, "start", { reuse: fc.constantFrom("nothing", "name", "address", "both", "both") }),
+);
+
+/** Servers depart and return faster than a slow writer runs, so a small pool often loses its last one. */
+export const churnHistories: fc.Arbitrary<History> = fc.array(
+  fc.tuple(churnActions, fc.constantFrom(53, 407, 407, 701, 1_503)),
+  { minLength: 8, maxLength: 20, size: "max" },
+);
+
 function historiesOf(actions: typeof commonActions): fc.Arbitrary<History> {
   const singleStep = fc.tuple(fc.tuple(fc.oneof(...actions), pauses));
   const steps = fc.oneof(

@@ -138,6 +138,10 @@ export const slowFirstHandlerSetups: fc.Arbitrary<Setup> = fc
     after: [],
   }));
 
+export const slowWriterSetups = slowFirstHandlerSetups.filter(
+  ({ reload }) => reload === "separate",
+);
+
 /** Returns the values of `-event-handler`. */
 export function listHandlers({ after, before, reload, retries, writer }: Setup): string[] {
   const writing = writers[writer].map((handler) => (retries ? `retry:${handler}` : handler));

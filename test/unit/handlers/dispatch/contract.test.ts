@@ -4,6 +4,8 @@ import { expect, test } from "vitest";
 import { minutes } from "../../../../src/base/units.js";
 import { checkEvents } from "../../../support/handlers/contract/event-checks.js";
 import {
+  churnHistories,
+  type History,
   histories,
   rollingRestarts,
   wholeListHistories,
@@ -20,8 +22,10 @@ import {
   checkTags,
 } from "../../../support/handlers/contract/proxy-checks.js";
 import {
+  type Setup,
   serfSetups,
   slowFirstHandlerSetups,
+  slowWriterSetups,
   wholeListSetups,
 } from "../../../support/handlers/contract/setups.js";
 import { World } from "../../../support/handlers/contract/world.js";
@@ -85,6 +89,31 @@ const restartWithRejectedServer = [
     { kind: "restart", keepsState: true },
     { kind: "crash", index: 0 },
   ].map((action) => [action, 2_507]),
+];
+
+const slowWriter = { ...poolScript, writer: "editing-pair", takes: 8_000, reload: "separate" };
+
+const returnsAfterPassedJoin = [
+  { ...slowWriter, servers: 3 },
+  [
+    [{ kind: "drain", index: 0 }, 2_507],
+    [{ kind: "undrain", index: 0 }, 407],
+    [{ kind: "drain", index: 1 }, 407],
+    [{ kind: "drain", index: 1 }, 701],
+    [{ kind: "undrain", index: 1 }, 407],
+    [{ kind: "drain", index: 1 }, 407],
+    [{ kind: "undrain", index: 0 }, 407],
+  ],
+];
+
+const replacementsAtReusedAddresses = [
+  slowWriter,
+  [
+    [{ kind: "leave", index: 1 }, 701],
+    [{ kind: "start", reuse: "both" }, 701],
+    [{ kind: "crash", index: 0 }, 53],
+    [{ kind: "start", reuse: "address" }, 701],
+  ],
 ];
 
 function expectNoViolation(world: World, [first]: readonly string[]): void {
@@ -152,25 +181,34 @@ test("scripts for Serf get their events in order, and end with the right list un
   expect(excused.length).toBeLessThan(numRuns / 3);
 });
 
-// The histories above rarely combine these two, and here no limitation is an excuse.
+/** No limitation is an excuse here. */
+async function expectRightFinalList(setup: Setup, history: History): Promise<void> {
+  const world = new World(setup);
+  await world.play(history);
+  await world.settle(minutes(10));
+  expectNoViolation(world, [
+    ...checkEvents(world),
+    ...checkProxy(world),
+    ...checkPoolIsApplied(world),
+  ]);
+}
+
+// The histories above rarely combine a slow handler with quick restarts.
 test("a rolling restart behind a slow first handler ends with every server in the proxy", {
   timeout: 0,
 }, async () => {
-  const property = fc.asyncProperty(
-    slowFirstHandlerSetups,
-    rollingRestarts,
-    async (setup, history) => {
-      const world = new World(setup);
-      await world.play(history);
-      await world.settle(minutes(10));
-      expectNoViolation(world, [
-        ...checkEvents(world),
-        ...checkProxy(world),
-        ...checkPoolIsApplied(world),
-      ]);
-    },
-  );
+  const property = fc.asyncProperty(slowFirstHandlerSetups, rollingRestarts, expectRightFinalList);
   await fc.assert(property, { numRuns: getHistoryCount(100) });
+});
+
+test("a separate reload after a slow writer ends with the rotation, however quickly servers depart and return", {
+  timeout: 0,
+}, async () => {
+  const property = fc.asyncProperty(slowWriterSetups, churnHistories, expectRightFinalList);
+  await fc.assert(property, {
+    numRuns: getHistoryCount(1_000),
+    examples: [returnsAfterPassedJoin, replacementsAtReusedAddresses],
+  });
 });
 
 test.for(limitations)("the manual lists the limitation $quote", ({ quote }) => {

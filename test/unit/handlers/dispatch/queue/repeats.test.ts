@@ -151,15 +151,21 @@ test("a departure is not repeated in place of a join whose server has left too",
 describe.for(["slow member-leave a", "slow member-join a"])(
   "if a departure has taken a join along during %s, and its server returns",
   (slowRun) => {
-    /** Restarts `a` and then `b`, and returns the runs from the return of `b` on. */
+    /** Restarts `a` and then `b`, and returns the runs that end after the return of `b`, in that order. */
     async function restartBoth() {
       const [a, b] = [poolServer("a"), poolServer("b")];
       const site = await createPool(["slow", "next"], [a, b]);
-      site.script = (line) => ({ takes: line === slowRun ? 9_000 : 0 });
+      const ended = [];
+      site.script = (line) => ({
+        takes: line === slowRun ? 9_000 : 0,
+        onExit: () => ended.push(line),
+      });
       await site.deliver([b], 2_500);
       await site.deliver([a, b], 2_000);
       expect(await site.deliver([a], 2_500)).toEqual(["next member-join a", "next member-leave b"]);
-      return site.deliver([a, b], 60_000);
+      ended.length = 0;
+      await site.deliver([a, b], 60_000);
+      return ended;
     }
 
     test("the departure is not repeated", async () => {
@@ -167,10 +173,125 @@ describe.for(["slow member-leave a", "slow member-join a"])(
     });
 
     test("the next handler still runs after the slow one's last run", async () => {
-      expect((await restartBoth()).slice(-2)).toEqual(["slow member-join b", "next member-join b"]);
+      expect((await restartBoth()).slice(-2)).toEqual(["slow member-join a", "next member-join b"]);
     });
   },
 );
+
+describe("after a pool's replacement has passed the writer", () => {
+  const [a, b, c] = [poolServer("a"), poolServer("b"), poolServer("c")];
+
+  /**
+   * Returns when `reload` has had the join of `a` and the departure of `b`. The writer has started
+   * neither, because it is still removing `a`.
+   */
+  async function passWriter() {
+    const site = await createPool(["write", "reload"], [a, b]);
+    site.script = (_line, script) => ({ takes: script === "write" ? Number.POSITIVE_INFINITY : 0 });
+    await site.deliver([b], 2_500);
+    await site.deliver([a, b], 0);
+    expect(await site.deliver([a])).toEqual(["reload member-join a", "reload member-leave b"]);
+    return site;
+  }
+
+  test.for(["ok", "failed"])(
+    "another join waits until the writer's attempt has ended as %s",
+    async (result) => {
+      const site = await passWriter();
+      expect(await site.deliver([a, b])).toEqual([]);
+      await site.finish("write");
+      expect(await site.advance(5_000)).toEqual(["write member-join a"]);
+      expect(await site.finish("write", result)).toEqual(["reload member-join b"]);
+    },
+  );
+
+  test("another join waits up to 10 s for a run of the writer", async () => {
+    const site = await passWriter();
+    expect(await site.deliver([a, b], 9_999)).toEqual([]);
+    expect(await site.advance(1)).toEqual(["reload member-join b"]);
+    expect(site.log.lines.at(-1)).toMatch(/handler is slow.*10s/);
+  });
+
+  test("another join does not wait in a script that is listed before the passed one", async () => {
+    const handlers = ["member-join=add", "member-leave=remove", "slow", "member-join=notify"];
+    const site = await createPool(handlers, [a]);
+    site.script = (_line, script) => ({ takes: script === "slow" ? 8_000 : 0 });
+    expect(await site.deliver([b])).toContain("notify member-join b");
+    expect(await site.deliver([b, c])).toEqual(["add member-join c"]);
+  });
+
+  test("another join does not wait once the replacement has left", async () => {
+    const site = await createPool(["slow", "next"], [a]);
+    site.script = (_line, script) => ({ takes: script === "slow" ? 20_000 : 0 });
+    await site.deliver([a, b], 0);
+    expect(await site.deliver([b], 3_000)).toEqual(["next member-join b", "next member-leave a"]);
+    expect(await site.deliver([])).toEqual(["next member-leave b"]);
+    expect(await site.deliver([a], 0)).toEqual(["next member-join a"]);
+  });
+
+  test("a later departure is repeated after the writer's join", async () => {
+    const site = await createPool(["member-join=add", "reload"], [a]);
+    site.script = (_line, script) => ({ takes: script === "add" ? 8_000 : 0 });
+    await site.deliver([b]);
+    // The return cancels the repeat of the first departure, and the writer gets neither change.
+    expect(await site.deliver([a, b])).toEqual([]);
+    expect(await site.deliver([b])).toEqual(["reload member-leave a"]);
+    expect(await site.advance(60_000)).toEqual(["reload member-leave a"]);
+  });
+
+  test("a later departure is not repeated for a handler that has passed nothing", async () => {
+    const site = await createPool(["first", "member-join=add", "reload"], [a]);
+    site.script = (_line, script) => ({ takes: script === "add" ? 8_000 : 0 });
+    expect(await site.deliver([b])).toContain("reload member-join b");
+    await site.deliver([a, b]);
+    await site.deliver([b]);
+    expect(await site.advance(60_000)).toEqual(["reload member-leave a"]);
+  });
+
+  test("the undo of a failed join is not repeated, because its server is in rotation", async () => {
+    const site = await createPool(["member-join=slow", "next"], [a]);
+    const failures = new Set(["next member-join c"]);
+    site.script = (line) => ({
+      takes: line === "slow member-join b" ? 30_000 : 0,
+      result: failures.delete(line) ? "failed" : "ok",
+    });
+    await site.deliver([b]);
+    expect(await site.deliver([b, c], 20_000)).toContain("next member-leave c");
+    expect(await site.advance(60_000)).toEqual(["next member-leave a", "slow member-join c"]);
+  });
+
+  test("a script that only takes failures still runs once", async () => {
+    const handlers = ["slow", "member-join=add", "member-failed=replace"];
+    const site = await createPool(handlers, [a]);
+    site.script = (line) => ({ takes: line === "slow member-join b" ? 8_000 : 0 });
+    await site.deliver([a, b], 0);
+    site.members = [createMember("a", { status: "failed" }), createMember("b")];
+    const runs = await site.deliver([b], 60_000);
+    expect(runs.filter((run) => !run.startsWith("slow"))).toEqual([
+      "add member-join b",
+      "replace member-failed a",
+    ]);
+  });
+
+  test("a departure is not repeated for a join that has only waited too long", async () => {
+    const site = await createPool(["member-join=slow", "next"], [a, b]);
+    site.script = (_line, script) => ({ takes: script === "slow" ? 20_000 : 0 });
+    expect(await site.deliver([a, b, c], 11_000)).toContain("next member-join c");
+    expect(await site.deliver([b, c], 60_000)).toEqual(["next member-leave a"]);
+  });
+});
+
+test("without a pool, only the departure that has taken a join along is repeated", async () => {
+  const site = createWithSlowHandler("member-join=slow", "next");
+  site.members = change("join", "a").members;
+  expect(await site.send(change("join", "a"), change("leave", "x"))).toEqual([
+    "slow member-join a",
+    "next member-join a",
+    "next member-leave x",
+  ]);
+  expect(await site.send(change("leave", "y"))).toEqual(["next member-leave y"]);
+  expect(await site.advance(60_000)).toEqual(["next member-leave x"]);
+});
 
 /**
  * Lets `keep` overtake `slow` with an update to version 1, reloads the handlers, and sends events with
