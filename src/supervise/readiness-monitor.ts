@@ -114,7 +114,8 @@ export class ReadinessMonitor {
 
   /**
    * Each open check can occupy one of the application's workers, and enough of them would overload it.
-   * A slow application's next check therefore waits for the `previous` one, within a limit.
+   * A slow application's next check therefore waits for the `previous` one, within a limit (6 s by
+   * default). That delays the detection of a failure by as much.
    */
   #scheduleCheck(sequence: number, previous: OpenCheck | undefined): void {
     // A balancer on the same host cannot tell a check from a request, so a drain would wait for it.
