@@ -36,7 +36,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [fresh-clone, node-versions, install, simulation, peers, traffic, versions, differential, demo, systemd, docker]
+        stage: [fresh-clone, node-versions, install, simulation, peers, traffic, versions, differential, demo, systemd, docker, site]
     timeout-minutes: 90
     container:
       image: node:24-bookworm

@@ -18,12 +18,13 @@ describe("a clean deploy", options, () => {
     const traffic = await startLongRequests(old);
     site.write("web/release", "2");
 
-    const { output, status } = await site.deploy();
+    const { output, status } = await site.deploy({ WATCH_TIME: "" });
 
     const { short, long } = await traffic.stop();
     expect.soft(short.lost, `lost of ${short.total} short requests`).toEqual([]);
     expect.soft(long.lost, `lost of ${long.total} long requests`).toEqual([]);
     expect(status, output).toBe(0);
+    expect(output).toContain("watching it for 15 s");
     expect(output.match(/Clean stop/g)).toHaveLength(2);
     for (const log of old.map((id) => site.readKeptLog(id))) {
       // The readiness check must use the path that stores no session.
@@ -107,21 +108,26 @@ describe("an unclean stop", options, () => {
     for (const id of old) expect(site.readKeptLog(id)).not.toContain("shutdown finished");
   });
 
-  test("does not take the report of an earlier stop for that of a killed container", async (context) => {
+  test("does not take an earlier report for that of a killed container, and prunes only its member", async (context) => {
     const site = await Site.start(context);
-    const [killed] = await site.project.containers("web");
+    const [killed, stopped] = await site.project.containers("web");
     await docker("restart", killed);
     await docker("kill", killed);
     const { output, status } = await site.deploy();
     expect(status, output).toBe(2);
     expect(output).toContain(`${killed}: exit status 137\n`);
+    expect(output).toContain('by "docker kill"');
+    const listMembers = () => site.project.exec("balancer", "gossipd members");
+    await timeUntil("the member is pruned", async () => !(await listMembers()).includes(killed));
+    expect(await listMembers()).toMatch(new RegExp(`^${stopped} .* left `, "m"));
     expect(await site.project.containers("web")).toHaveLength(2);
   });
 
   test("is assumed if the log cannot be read", async (context) => {
     const site = await Site.start(context, {
       environment: { GOSSIPD_LOG_LEVEL: "warn" },
-      prepare: (copy) => copy.edit("compose.yaml", "scale: 2", "$&\n    logging: {driver: none}"),
+      prepare: (copy) =>
+        copy.edit("compose.yaml", /logging: \*logging/g, "logging: {driver: none}"),
     });
     const { output, status } = await site.deploy();
     expect(status, output).toBe(2);
@@ -170,13 +176,24 @@ describe("a broken release", options, () => {
 });
 
 describe("an interrupted deploy", options, () => {
-  test("exits with a documented status if its output is closed, as when a connection drops", async (context) => {
+  test("finishes if its output is closed before the old containers stop, as when a connection drops", async (context) => {
     const site = await Site.start(context);
-    // The script prints nothing more until the new containers serve.
-    const script = "{ ./deploy.sh 2>errors || echo $? >status; } | grep -q 'Waiting up to'";
+    const old = await site.project.containers("web");
+    // The script prints nothing more until the watch has ended.
+    const script = "{ WATCH_TIME=3 ./deploy.sh 2>&1; echo $? >status; } | grep -q 'Waiting up to'";
     await run("sh", ["-c", script], site.project.shellOptions);
-    expect(site.read("errors")).toContain("the release is deployed");
-    expect(site.read("status")).toBe("2\n");
+    expect(site.read("status")).toBe("0\n");
+    await expectReplaced(site, old);
+  });
+
+  test("finishes after SIGHUP while the old containers stop", async (context) => {
+    const site = await Site.start(context, { shutdownMillis: 5_000 });
+    const old = await site.project.containers("web");
+    const deploy = site.startDeploy();
+    await timeUntil("the deploy stops containers", () => deploy.stdout.includes("Draining"));
+    signalGroup(deploy.pid, "SIGHUP");
+    expect(await deploy.exited, deploy.combinedOutput).toBe(0);
+    await expectReplaced(site, old);
   });
 
   test("keeps a container that someone else has started during its build", async (context) => {
@@ -217,6 +234,7 @@ describe("the deploy after an interrupted one", options, () => {
     for (const id of old) await waitForLog(id, "waiting for load balancers");
     signalGroup(first.pid, "SIGINT");
     expect(await first.exited).toBe(2);
+    expect(first.stderr).toContain("old containers may still be serving. Deploy again");
     const all = await site.project.containers("web");
     expect(all).toHaveLength(4);
 

@@ -64,7 +64,7 @@ CMD ["node"]
 END
     docker build --quiet --build-arg "BASE=debian:$suite" -t "$image" "$tmp_dir" > /dev/null
     ;;
-  distroless:nodejs | haproxy:* | httpd:* | nginx:* | php:apache | php:fpm | python:*)
+  caddy:* | distroless:nodejs | haproxy:* | httpd:* | nginx:* | php:apache | php:fpm | python:*)
     name=${image%:*}
     [ "$name" != php ] || name=php-${image#*:}
     docker image inspect debian:trixie-slim > /dev/null 2>&1 || "$0" debian:trixie-slim

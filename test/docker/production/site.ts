@@ -11,31 +11,35 @@ import { requireCpuController, requireMemoryController } from "../support/resour
 export interface SiteOptions {
   /** Replaces the placeholder with the test's application, whose workers take this long to shut down. */
   readonly shutdownMillis?: number;
+  /** Replaces the placeholder with release.js, as this release. */
+  readonly release?: string;
+  /** Variables for deploy.sh and Compose. */
+  readonly env?: Readonly<Record<string, string>>;
   /** New values for keys of compose.yaml's `x-timeouts`. */
   readonly timeouts?: Readonly<Record<string, string>>;
   /** Further variables of the web service. */
   readonly environment?: Readonly<Record<string, string>>;
   /** Makes further changes before the site starts. */
-  readonly prepare?: (site: Site) => void;
+  readonly prepare?: (site: Site) => unknown;
 }
 
-const page = "docs/production.md";
+export const checklist = "docs/production.md";
 
 /** The engine may be the developer's own, so the site's port is published only on loopback. */
 export const siteAddress = { host: "127.0.0.1", port: 8094 };
 
-/** A copy of docker/site that is removed after the test. */
+/** A copy of docker/site. */
 export class Site {
   readonly project: ComposeProject;
 
-  /** Copies the site, and starts it with the checklist's commands. */
+  /** Copies the site, and starts it with the checklist's commands. It is removed after the test. */
   static async start(context: TestContext, options: SiteOptions = {}): Promise<Site> {
     await requireCpuController(context);
     await requireMemoryController(context);
-    const site = new Site(options);
+    const directory = createTempDir("production");
+    onTestFinished(() => removeTempDir(directory));
+    const site = await Site.copy(directory, options);
     const { project } = site;
-    const createKey = readShellBlock(page, "keygen").replace(/^(docker build|cp) .*\n/gm, "");
-    await project.runCommands(createKey.replace("gossipd keygen", `${gossipdImage} keygen`));
     onTestFinished(async ({ task }) => {
       if (task.result?.state === "fail") process.stderr.write(await project.logs(20));
       await project.down();
@@ -43,15 +47,22 @@ export class Site {
     await project.down();
     // An uncached build can take longer than a block of commands may.
     await project.compose("build", "--quiet");
-    await project.runCommands(readShellBlock(page, "gossipd doctor"));
+    await project.runCommands(readShellBlock(checklist, "gossipd doctor"));
     return site;
   }
 
-  private constructor({ environment = {}, prepare, shutdownMillis, timeouts = {} }: SiteOptions) {
-    const directory = createTempDir("production");
-    onTestFinished(() => removeTempDir(directory));
+  /** Copies the site to `directory`, and creates its key with the checklist's command. */
+  static async copy(directory: string, options: SiteOptions = {}): Promise<Site> {
+    const site = new Site(directory, options);
+    await site.createKey();
+    await options.prepare?.(site);
+    return site;
+  }
+
+  private constructor(directory: string, options: SiteOptions) {
+    const { env, environment = {}, release, shutdownMillis, timeouts = {} } = options;
     cpSync(join(root, "docker/site"), directory, { recursive: true });
-    this.project = new ComposeProject({ stack: "production-", directory, file: "compose.yaml" });
+    this.project = new ComposeProject({ stack: "production", directory, file: null, env });
     for (const file of ["balancer/Dockerfile", "web/Dockerfile"])
       this.edit(file, /--from=gossipd/g, `--from=${gossipdImage}`);
     this.edit("compose.yaml", "8000:8000", `${siteAddress.host}:${siteAddress.port}:8000`);
@@ -68,15 +79,32 @@ export class Site {
       );
     if (shutdownMillis !== undefined)
       this.write("web/server.js", readDocPage("test/docker/production/server.js"));
-    prepare?.(this);
+    if (release !== undefined) {
+      this.write("web/server.js", readDocPage("test/docker/production/release.js"));
+      this.write("web/release", release);
+    }
+  }
+
+  /** Writes a new .env. */
+  async createKey(): Promise<void> {
+    const block = readShellBlock(checklist, "keygen").replace(/^(docker build|cp) .*\n/gm, "");
+    await this.project.runCommands(block.replace("gossipd keygen", `${gossipdImage} keygen`));
+  }
+
+  path(file: string): string {
+    return join(this.project.directory, file);
   }
 
   read(file: string): string {
-    return readFileSync(join(this.project.directory, file), "utf8");
+    return readFileSync(this.path(file), "utf8");
   }
 
   write(file: string, text: string): void {
-    writeFileSync(join(this.project.directory, file), text);
+    writeFileSync(this.path(file), text);
+  }
+
+  append(file: string, text: string): void {
+    this.write(file, this.read(file) + text);
   }
 
   /** Replaces text in one of the site's files. Throws if it is not found. */
@@ -86,15 +114,11 @@ export class Site {
     this.write(file, text.replace(search, replacement));
   }
 
-  /** Starts deploy.sh in its own process group, as an interactive shell would. */
+  /** Starts deploy.sh in its own process group, as an interactive shell would. It skips the watch by default. */
   startDeploy(variables: Readonly<Record<string, string>> = {}): ManagedProcess {
     const { cwd, env } = this.project.shellOptions;
-    const options = { cwd, env: { ...env, ...variables }, detached: true };
-    const deploy = new ManagedProcess(
-      "deploy.sh",
-      [readShellBlock(page, "deploy.sh").trim()],
-      options,
-    );
+    const options = { cwd, env: { ...env, WATCH_TIME: "0", ...variables }, detached: true };
+    const deploy = new ManagedProcess("deploy.sh", ["./deploy.sh"], options);
     onTestFinished(() => deploy.end());
     return deploy;
   }
@@ -104,9 +128,19 @@ export class Site {
     return { status: await deploy.exited, output: deploy.combinedOutput };
   }
 
+  /** Returns the releases of release.js that respond to several requests. */
+  async listReleases(): Promise<string[]> {
+    const releases = new Set<string>();
+    for (let count = 0; count < 8; count += 1) {
+      const response = await fetch(`http://${siteAddress.host}:${siteAddress.port}/`);
+      releases.add(await response.text());
+    }
+    return [...releases].sort();
+  }
+
   /** Returns the log that a deploy has kept of a container. */
   readKeptLog(container: string): string {
-    const directory = join(this.project.directory, "logs");
+    const directory = this.path("logs");
     const file = readdirSync(directory).find((name) => name.endsWith(`-${container}.log`));
     if (file === undefined) throw new Error(`no log of ${container} was kept`);
     return readFileSync(join(directory, file), "utf8");

@@ -16,8 +16,8 @@ export interface ProjectOptions {
   readonly stack: string;
   /** The directory of a stack that is not under docker/. */
   readonly directory?: string;
-  /** Compose file in that directory (default docker-compose.yml). */
-  readonly file?: string;
+  /** Compose file in that directory (default docker-compose.yml). With null, Compose finds its files. */
+  readonly file?: string | null;
   readonly env?: Readonly<Record<string, string>>;
 }
 
@@ -25,11 +25,11 @@ export interface ProjectOptions {
 export class ComposeProject {
   readonly name: string;
   readonly directory: string;
-  readonly #file: string;
+  readonly #file: string | null;
   readonly #env: Readonly<Record<string, string>>;
 
   constructor({ stack, directory, file = "docker-compose.yml", env = {} }: ProjectOptions) {
-    const variant = file.replace(/^docker-compose|\.ya?ml$/g, "").replace(/\W/g, "");
+    const variant = file?.replace(/^docker-compose|\.ya?ml$/g, "").replace(/\W/g, "") ?? "";
     this.name = `gossipd-test-${stack}${variant}`;
     this.directory = directory ?? join(stacksDirectory, stack);
     this.#file = file;
@@ -38,14 +38,16 @@ export class ComposeProject {
 
   /** Runs `docker compose` for this project and resolves with its stdout. */
   async compose(...args: string[]): Promise<string> {
-    const composeArgs = ["compose", "-p", this.name, "-f", this.#file, ...args];
+    const fileArgs = this.#file === null ? [] : ["-f", this.#file];
+    const composeArgs = ["compose", "-p", this.name, ...fileArgs, ...args];
     const timeout = args[0] === "build" ? { timeout: buildTimeout } : {};
     return await run("docker", composeArgs, { cwd: this.directory, env: this.#env, ...timeout });
   }
 
   /** The directory and the variables with which a plain `docker compose` acts on this project. */
   get shellOptions(): { readonly cwd: string; readonly env: Readonly<Record<string, string>> } {
-    const env = { ...this.#env, COMPOSE_PROJECT_NAME: this.name, COMPOSE_FILE: this.#file };
+    const fileEnv = this.#file === null ? {} : { COMPOSE_FILE: this.#file };
+    const env = { ...this.#env, ...fileEnv, COMPOSE_PROJECT_NAME: this.name };
     return { cwd: this.directory, env };
   }
 

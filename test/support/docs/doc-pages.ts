@@ -27,13 +27,17 @@ export function readCodeBlocks(page: string, language: string): readonly string[
   return Array.from(blocks).flatMap(([, tag, text = ""]) => (tag === language ? [text] : []));
 }
 
-/** Returns the page's only shell block that contains `text`. */
-export function readShellBlock(page: string, text: string): string {
-  const [block, ...others] = readCodeBlocks(page, "sh").filter((block) => block.includes(text));
+/** Returns the page's only block in `language` that contains `text`. */
+export function readCodeBlock(page: string, language: string, text: string): string {
+  const [block, ...others] = readCodeBlocks(page, language).filter((block) => block.includes(text));
   if (block === undefined || others.length > 0) {
-    throw new Error(`${page} must have exactly one shell block that contains "${text}"`);
+    throw new Error(`${page} must have exactly one ${language} block that contains "${text}"`);
   }
   return block;
+}
+
+export function readShellBlock(page: string, text: string): string {
+  return readCodeBlock(page, "sh", text);
 }
 
 /** Returns the text that the page writes to `file` with a quoted here-document. */
