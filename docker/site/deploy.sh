@@ -57,8 +57,9 @@ deploy_to_this_host() {
   stop_containers "$old"
   retire_containers "$old"
 
-  phase=finished
+  phase=verifying
   report_deploy
+  phase=finished
 }
 
 # Replaces the container of one host at a time, while the other hosts serve.
@@ -84,8 +85,9 @@ deploy_to_several_hosts() {
     retire_old_containers
   done
 
-  phase=finished
+  phase=verifying
   report_rollout
+  phase=finished
 }
 
 read_options "$@"

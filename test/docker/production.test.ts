@@ -143,6 +143,7 @@ describe("a broken release", options, () => {
     const expectRolledBack = async ({ output, status }, reason: string): Promise<void> => {
       expect(status, output).toBe(1);
       expect(output).toContain(`nothing was deployed: ${reason}`);
+      expect(output).not.toContain("could prune");
       await site.project.compose("up", "-d");
       expect(await site.project.containers("web")).toEqual(working);
     };

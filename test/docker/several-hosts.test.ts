@@ -17,6 +17,9 @@ const canRun =
 
 const forever = "86400";
 
+/** Compose folds a value of this length over several lines. */
+const longList = Array.from({ length: 20 }, (_, index) => `127.0.0.${index + 1}`).join(" ");
+
 describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout }, () => {
   let directory: string;
   let hosts: SshHosts;
@@ -101,7 +104,7 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
     expect((await load.stop()).lost).toEqual([]);
   });
 
-  test("locks out a deploy from another directory, and rolls back on SIGTERM during a drain", async () => {
+  test("locks out a deploy from another directory, and rolls back despite two signals during a drain", async () => {
     const load = startTraffic(first);
     const slow = await startSlowRequest(`http://${first}:8000/slow?ms=25000`);
     site.edit(
@@ -126,6 +129,8 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
     await expect(otherDeploy).rejects.toThrow(`DOCKER_HOST=ssh://${first} docker volume rm`);
 
     signalGroup(deploy.pid, "SIGTERM");
+    await timeUntil("it rolls back", () => deploy.stderr.includes("Removed the new container"));
+    signalGroup(deploy.pid, "SIGINT");
 
     expect(await deploy.exited, deploy.combinedOutput).toBe(1);
     expect(deploy.stderr).toContain("the deploy stopped: interrupted");
@@ -184,7 +189,24 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
     });
     deploy.thaw();
     expect(await deploy.exited, deploy.combinedOutput).toBe(2);
-    expect(deploy.stderr).toContain(`on ${second} it has crashed`);
+    expect(deploy.stderr).toContain(`on ${second}, the release has crashed`);
+  });
+
+  test("stops before the next host if a finished one no longer serves", async () => {
+    site.write("web/release", "sickly");
+    const deploy = site.startDeploy({ START_TIMEOUT: "20" });
+    const isRetiring = () => deploy.stdout.includes("Clean stop");
+    await deploy.waitFor("finishes the first host", isRetiring, buildTimeout);
+    deploy.freeze();
+    await composeOn(second, "exec -T web touch /tmp/sick");
+    await composeOn(second, "exec -T web gossipd wait -tag state=starting");
+    deploy.thaw();
+    expect(await deploy.exited, deploy.combinedOutput).toBe(1);
+    expect(deploy.stderr).toContain(`the deploy stopped: on ${second}, the release has crashed`);
+    expect(await fetchReleases()).toEqual(["sickly", "6"]);
+
+    site.write("web/release", "6");
+    await expectDeploy(0);
   });
 
   test("replaces a sole balancer after its long request, and restores it after a mistake", async () => {
@@ -233,6 +255,7 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
     ["a host name", { WEB_HOSTS: "web1" }, "{}", '"web1" is not an IPv4 address'],
     ["an octet above 255", { WEB_HOSTS: "127.0.0.256" }, "{}", "is not an IPv4 address"],
     ["a repeated host", { WEB_HOSTS: "127.0.0.1,127.0.0.1" }, "{}", "is listed twice"],
+    ["a mistake late in a long list", { WEB_HOSTS: `${longList} web1` }, "{}", '"web1" is not'],
     ["no balancers", { BALANCER_HOSTS: "" }, "{}", "also needs BALANCER_HOSTS"],
     ["another service", { SERVICE: "worker" }, "{}", "SERVICE must be web or balancer"],
     ["an image without a build", {}, "{web: {image: app, build: !reset null}}", 'no "build:"'],

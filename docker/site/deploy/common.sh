@@ -78,7 +78,7 @@ count_words() {
   echo $(($(echo "$1" | wc -w)))
 }
 
-# join_words SEPARATOR LIST
-join_words() {
-  echo "$2" | xargs | tr ' ' "$1"
+# Prints a regular expression that matches each word of a list.
+print_pattern() {
+  echo "($(echo "$1" | xargs | tr ' ' '|'))"
 }

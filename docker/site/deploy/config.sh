@@ -11,11 +11,12 @@ unquote() {
   tr -d "\"'"
 }
 
-# Prints a variable as Compose reads it, from the environment or .env.
-read_variable() {
-  printf 'services: {}\nx-value: "%s"\n' "\${$1:-}" |
-    docker compose --project-name "$project" --file - config | sed -n 's/^x-value: //p' | unquote
-}
+# Prints a variable as Compose reads it, from the environment or .env. Compose may fold it over several lines.
+read_variable() (
+  document=$(printf 'services: {}\nx-value: "%s"\n' "\${$1:-}" | docker compose --project-name "$project" --file - config) ||
+    exit 1
+  printf '%s\n' "$document" | awk '/^[^ ]/ { is_selected = sub(/^x-value:/, "") } is_selected' | unquote
+)
 
 print_service() {
   printf '%s\n' "$config" | awk -v header="  $1:" '

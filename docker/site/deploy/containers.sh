@@ -17,7 +17,7 @@ list_running_containers() {
 
 # Lists the containers of the deployed service that are not in $old.
 list_new_containers() (
-  containers=$(list_containers "$service") || exit
+  containers=$(list_containers "$service") || exit 1
   for id in $containers; do
     contains "$old" "$id" || echo "$id"
   done
@@ -39,6 +39,23 @@ stop_containers() {
   wait
 }
 
+# Like stop_containers, but fails unless they have stopped. It tries again, because Docker's client exits on
+# Ctrl-C even while this script ignores that.
+ensure_stopped() {
+  for _ in 1 2 3 4 5; do
+    stop_containers "$1"
+    is_reachable "$host" || return 1
+    are_stopped "$1" && return 0
+  done
+  return 1
+}
+
+are_stopped() (
+  for id in $1; do
+    [ "$(inspect '{{.State.Running}}' "$id")" = false ] || exit 1
+  done
+)
+
 # A container that is draining may have been sent SIGTERM already, and a second signal would kill its application.
 # "gossipd leave" joins a stop that is in progress, or else starts one.
 stop_container() {
@@ -55,7 +72,7 @@ stop_container() {
 retire_containers() {
   for id in $1; do
     report_stop "$id" || result=2
-    remove_container "$id"
+    remove_container "$id" || result=2
     echo "  Log: $log"
   done
 }
@@ -64,10 +81,9 @@ retire_containers() {
 # usually shows why they failed.
 discard_containers() {
   [ -n "$1" ] || return 0
-  stop_containers "$1"
+  ensure_stopped "$1"
   for id in $1; do
-    remove_container "$id"
-    echo "Removed the new container $id. Log: $log" >&2
+    if remove_container "$id"; then echo "Removed the new container $id. Log: $log" >&2; fi
   done
   awk '/application/ || !/\[INFO\]|"level":"info"|^==>/' "$log" | tail -n 25 >&2
 }
@@ -75,11 +91,8 @@ discard_containers() {
 remove_container() {
   log=logs/$(date +%Y%m%d-%H%M%S)-$1.log
   docker logs "$1" >"$log" 2>&1 || warn "cannot save the log of $1 in $log"
-  if docker rm "$1" >/dev/null; then
-    removed_containers="$removed_containers $1"
-  else
-    result=2
-  fi
+  docker rm "$1" >/dev/null || return 1
+  removed_containers="$removed_containers $1"
 }
 
 # The pattern matches only the files of remove_container, because the directory may have others.

@@ -7,7 +7,7 @@ read_inventory() {
   web_hosts=$(read_host_list WEB_HOSTS) || exit 1
   if [ -z "$web_hosts" ]; then
     [ "${SERVICE:-}" != balancer ] ||
-      fail 'SERVICE=balancer needs WEB_HOSTS in .env; on one host, apply the change as balancer/haproxy.cfg describes'
+      fail 'SERVICE=balancer needs WEB_HOSTS in .env; on one host, see "Change the balancer" in the production checklist'
     return 0
   fi
   balancer_hosts=$(read_host_list BALANCER_HOSTS) || exit 1

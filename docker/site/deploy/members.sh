@@ -18,7 +18,7 @@ is_draining() {
 # because listing the members on a balancer during a drain leaves that drain unconfirmed.
 ask_any_agent() (
   for id in $(list_running_containers web) $(list_running_containers balancer); do
-    docker exec "$id" gossipd "$@" 2>/dev/null && exit
+    docker exec "$id" gossipd "$@" 2>/dev/null && exit 0
   done
   exit 1
 )
@@ -26,7 +26,7 @@ ask_any_agent() (
 # Runs a gossipd command in an agent on any host of the inventory.
 ask_any_host() (
   for host in $all_hosts; do
-    is_reachable "$host" && ask_any_agent "$@" && exit
+    is_reachable "$host" && ask_any_agent "$@" && exit 0
   done
   exit 1
 )

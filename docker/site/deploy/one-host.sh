@@ -29,13 +29,13 @@ start_new_containers() {
 }
 
 await_new_containers() {
-  printf '%s\n' "$(describe_wait "$watch_time")"
+  describe_wait "$watch_time"
   await_serving "$new" "$watch_time" are_new_containers_serving || exit 1
 }
 
 # are_new_containers_serving TIMEOUT
 are_new_containers_serving() {
-  docker compose exec -T balancer gossipd wait -members "$replicas" -name "$(join_words '|' "$new")" -serving -timeout "$1"
+  docker compose exec -T balancer gossipd wait -members "$replicas" -name "$(print_pattern "$new")" -serving -timeout "$1"
 }
 
 report_deploy() {
@@ -69,6 +69,9 @@ finish_on_this_host() {
       result=1 ;;
     stopping)
       warn "the release is deployed, but old containers may still be serving. Deploy again to stop and remove them."
+      result=2 ;;
+    verifying)
+      warn "the release is deployed, but its final check was interrupted"
       result=2 ;;
   esac
   unlock_directory

@@ -44,6 +44,7 @@ print_start_advice() {
 
 # Prints what await_serving is about to do, given its WATCH_SECONDS.
 describe_wait() {
-  printf 'Waiting up to %s s for the new release to serve' "$start_timeout"
-  [ "$1" = 0 ] || printf ', and then watching it for %s s' "$1"
+  message="Waiting up to $start_timeout s for the new release to serve"
+  [ "$1" = 0 ] || message="$message, and then watching it for $1 s"
+  echo "${host:+$host: }$message"
 }

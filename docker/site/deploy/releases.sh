@@ -59,7 +59,7 @@ copy_job_images() {
 
 # Removes the host's images of the deployed service, except for those that a container uses.
 remove_unused_images() (
-  used=$(list_containers "$service" --format '{{.Image}}') || exit
+  used=$(list_containers "$service" --format '{{.Image}}') || exit 1
   for name in $(docker images --format '{{.Repository}}:{{.Tag}}' "$project-$service:release-*"); do
     contains "$used" "$name" || docker rmi "$name" >/dev/null
   done

@@ -2,6 +2,8 @@
 # Finds out which hosts serve, so that a deploy never stops the last one. "gossipd wait" also fails if the agent or
 # the host does not respond, so only its success proves anything.
 
+wait_timeout_status=2
+
 # wait_on_host SERVICE TIMEOUT CONDITION...: runs "gossipd wait" in the host's container of that service.
 wait_on_host() (
   container=$(list_running_containers "$1" | head -n 1)
@@ -24,20 +26,26 @@ choose_expected_servers() {
   serving=
   ready=
   for address in $web_hosts; do
-    if on "$address" is_server_serving 5s >/dev/null 2>&1; then
+    failure="cannot find out whether the server on $address is ready"
+    running=$(on "$address" list_running_containers web)
+    [ -n "$running" ] || continue
+    if on "$address" is_server_serving 5s >/dev/null; then
       serving="$serving web-$address"
-    elif on "$address" wait_on_host web 2s -name "web-$address" -tag state=ready >/dev/null 2>&1; then
+    elif on "$address" wait_on_host web 2s -name "web-$address" -tag state=ready >/dev/null; then
       ready="$ready web-$address"
+    else
+      [ $? = "$wait_timeout_status" ] || exit 1
     fi
   done
-  expected_servers=$(join_words '|' "${serving:-$ready}")
-  expected_count=$(count_words "${serving:-one}")
+  expected_servers=${serving:-$ready}
+  expected_count=1
+  [ -z "$serving" ] || expected_count=$(count_words "$serving")
 }
 
 # is_balancer_serving TIMEOUT: a new site has no servers yet, so its balancers only have to run.
 is_balancer_serving() {
   if [ -n "$expected_servers" ]; then
-    wait_on_host balancer "$1" -members "$expected_count" -name "$expected_servers" -serving
+    wait_on_host balancer "$1" -members "$expected_count" -name "$(print_pattern "$expected_servers")" -serving
   else
     wait_on_host balancer "$1" -name "balancer-$host" -tag state=ready
   fi
@@ -64,9 +72,13 @@ require_spare() {
   failure="cannot list the containers on $host"
   running=$(list_running_containers "$service")
   [ -n "$running" ] || return 0
+  reasons=
   for address in $other_hosts; do
-    on "$address" is_serving 5s >/dev/null 2>&1 && return 0
+    reason=$(on "$address" is_serving 5s 2>&1) && return 0
+    reasons="$reasons
+$address: ${reason#Timed out*: }"
   done
   if [ "$service" = web ] && is_server_out >/dev/null 2>&1; then return 0; fi
-  abort "$host was left alone, because it may be serving and no other $service host is. Add or repair one. To accept an outage instead, first run: DOCKER_HOST=ssh://$host docker compose down $service"
+  abort "$host was left alone, because it may be serving and no other $service host is known to.$reasons
+Add a host, or repair the member at fault. To replace a container that is at fault, or to accept an outage, first remove it: DOCKER_HOST=ssh://ADDRESS docker compose down SERVICE"
 }

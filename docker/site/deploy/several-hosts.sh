@@ -14,7 +14,7 @@ plan_rollout() {
   for host in $hosts; do
     if ! is_serving 5s >/dev/null 2>&1; then
       pending_hosts="$pending_hosts $host"
-    elif has_working_release; then
+    elif has_release; then
       echo "$host: already has this release"
       finished_hosts="$finished_hosts $host"
     else
@@ -28,8 +28,8 @@ plan_rollout() {
 }
 
 # A deploy that was cut off may have left the old container beside the new one, which is then unverified.
-has_working_release() (
-  containers=$(list_containers "$service") || exit
+has_release() (
+  containers=$(list_containers "$service") || exit 1
   [ "$(read_running_release)" = "$release" ] && are_running_without_restart "$containers"
 )
 
@@ -39,25 +39,34 @@ run_jobs_on_first_host() {
   run_jobs
 }
 
-# Keeps a release that crashes only after its watch from reaching further hosts.
+# Keeps a release that fails only after its watch from reaching further hosts.
 check_finished_hosts() {
   for address in $finished_hosts; do
-    on "$address" check_finished_host || abort "the release no longer runs on $address, or has crashed there since its start"
+    on "$address" is_release_working || abort "$(describe_late_failure "$address")"
   done
 }
 
-check_finished_host() {
-  is_reachable "$host" && has_working_release
+is_release_working() {
+  is_reachable "$host" && has_release && is_serving "${start_timeout}s" >/dev/null && has_release
 }
 
-# The oldest container that has run has the last release that a deploy verified, so a rollback starts that one.
+describe_late_failure() {
+  echo "on $1, the release has crashed, stopped serving or become unreachable since its start. See: DOCKER_HOST=ssh://$1 docker compose logs $service"
+}
+
 create_container() {
   failure="cannot create the new container on $host"
   for id in $(list_containers "$service" --filter status=created); do
     docker rm "$id" >/dev/null
   done
   old=$(list_containers "$service")
-  fallback=$(echo "$old" | tail -n 1)
+  # An interrupted deploy can leave two. A rollback starts the one that serves, or else the one that it was to replace.
+  if contains "$serving_hosts" "$host"; then
+    fallback=$(list_running_containers "$service")
+  else
+    fallback=
+  fi
+  fallback=${fallback:-$(echo "$old" | tail -n 1)}
   new=
   phase=creating
   compose_for_host "$host" "$(list_seeds)" up --no-start --no-deps --no-recreate --no-build \
@@ -68,17 +77,13 @@ create_container() {
 
 replace_container() {
   phase=replacing
-  failure="cannot stop the old container on $host"
   if [ -n "$old" ]; then
     echo "$host: replacing $service"
-    stop_containers "$old"
-    is_reachable "$host" || abort "the connection to $host was lost"
-    running=$(list_running_containers "$service")
-    [ -z "$running" ] || exit 1
+    ensure_stopped "$old" || abort "cannot stop the old container on $host"
   fi
   failure="cannot start the new container on $host"
   docker start "$new" >/dev/null
-  echo "$host: $(describe_wait "$watch_time")"
+  describe_wait "$watch_time"
   await_serving "$new" "$watch_time" is_serving || abort "$host: $failure"
   phase=deploying
   finished_hosts="$finished_hosts $host"
@@ -96,7 +101,9 @@ report_rollout() {
   set +e
   is_verified=true
   for host in $hosts; do
-    verify_host || is_verified=false
+    is_release_working && continue
+    warn "every host got the release, but $(describe_late_failure "$host")"
+    is_verified=false
   done
   verify_members || is_verified=false
   if [ "$is_verified" = true ]; then
@@ -104,12 +111,6 @@ report_rollout() {
   else
     result=2
   fi
-}
-
-verify_host() {
-  if is_reachable "$host" && is_serving 10s >/dev/null && has_working_release; then return 0; fi
-  warn "the release is deployed, but on $host it has crashed, stopped serving or become unreachable since. See: DOCKER_HOST=ssh://$host docker compose logs $service"
-  return 1
 }
 
 # A member that is not in the inventory gets requests, but no releases.
@@ -137,7 +138,9 @@ roll_back_host() {
       docker rm "$id" >/dev/null
     done
   else
-    echo "$host: rolling back" >&2
+    echo "$host: rolling back, after any drain in progress" >&2
+    # A stop in the background may still send its signal, and a second one would kill the application.
+    wait
     discard_containers "$new"
     restart_fallback
   fi
@@ -151,7 +154,7 @@ restart_fallback() {
     return
   fi
   # An interrupted stop continues in the engine, and Docker would not start a container that is still running.
-  stop_containers "$old"
+  ensure_stopped "$old"
   restart_policy=$(read_setting "$service" restart)
   [ -z "$restart_policy" ] || docker update --restart "$restart_policy" "$fallback" >/dev/null
   if ! docker start "$fallback" >/dev/null; then
@@ -168,7 +171,7 @@ finish_on_several_hosts() {
   reason=${failure:-a Docker command failed}
   remove_job
   case $phase in creating | replacing) roll_back_host ;; esac
-  case $phase in preparing | finished) ;; *) list_releases >&2 ;; esac
+  case $phase in preparing | verifying | finished) ;; *) list_releases >&2 ;; esac
   unlock_site
   [ -z "$release" ] || on '' prune_images
   remove_old_logs
@@ -176,11 +179,10 @@ finish_on_several_hosts() {
     preparing)
       warn "nothing was changed: $reason"
       result=1 ;;
-    finished)
-      if [ "$failure" = interrupted ]; then
-        warn "the release is deployed, but its final check was interrupted"
-        result=2
-      fi ;;
+    verifying)
+      warn "the release is deployed, but its final check was interrupted"
+      result=2 ;;
+    finished) ;;
     *)
       warn "the deploy stopped: $reason"
       result=1 ;;
