@@ -69,6 +69,7 @@ deploy_to_several_hosts() {
   check_hosts
   lock_site
 
+  keep_built_images
   build_images
   check_architectures
   name_release

@@ -26,10 +26,20 @@ keep_images() {
   done
   keep_image web "$running_image" || :
   for job in $(list_jobs); do
-    if keep_image "$job" "$(read_image_id "$(read_image_name "$job")")"; then
-      jobs_with_kept_image="$jobs_with_kept_image $job"
-    fi
+    if keep_named_image "$job"; then jobs_with_kept_image="$jobs_with_kept_image $job"; fi
   done
+}
+
+# No container runs here, but a build can fail with "parent snapshot does not exist" if the layers that it
+# shares with the dropped image are collected while it unpacks them.
+keep_built_images() {
+  for name in "$service" $(list_jobs); do
+    keep_named_image "$name" || :
+  done
+}
+
+keep_named_image() {
+  keep_image "$1" "$(read_image_id "$(read_image_name "$1")")"
 }
 
 # keep_image SERVICE ID: fails if the image is gone, or if the service is about to run the previous one again.
