@@ -38,6 +38,8 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
     await writeCertificate(site.path("tls/site.pem"), "first");
     site.append("balancer/haproxy.cfg", readCodeBlock(checklist, "text", "ssl crt"));
     site.edit("compose.yaml", 'volumes: ["balancer', 'volumes: ["./tls:/etc/tls:ro", "balancer');
+    // With cgroup v2, an engine below another one gets no controllers.
+    site.edit("compose.yaml", /^ +(cpus|mem_limit):.*\n/gm, "");
     await site.project.compose("build", "--quiet");
   });
 
