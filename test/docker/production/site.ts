@@ -9,6 +9,10 @@ import { ComposeProject } from "../support/project.js";
 import { requireCpuController, requireMemoryController } from "../support/resource-limits.js";
 
 export interface SiteOptions {
+  /** The directory to copy, instead of this tree's docker/site. */
+  readonly source?: string;
+  /** The gossipd image from which the site's images are built, instead of the one under test. */
+  readonly image?: string;
   /** Replaces the placeholder with the test's application, whose workers take this long to shut down. */
   readonly shutdownMillis?: number;
   /** Replaces the placeholder with release.js, as this release. */
@@ -24,6 +28,8 @@ export interface SiteOptions {
 }
 
 export const checklist = "docs/production.md";
+
+export const siteDirectory = join(root, "docker/site");
 
 /** The engine may be the developer's own, so the site's port is published only on loopback. */
 export const siteAddress = { host: "127.0.0.1", port: 8094 };
@@ -61,10 +67,11 @@ export class Site {
 
   private constructor(directory: string, options: SiteOptions) {
     const { env, environment = {}, release, shutdownMillis, timeouts = {} } = options;
-    cpSync(join(root, "docker/site"), directory, { recursive: true });
+    const { image = gossipdImage, source = siteDirectory } = options;
+    cpSync(source, directory, { recursive: true });
     this.project = new ComposeProject({ stack: "production", directory, file: null, env });
     for (const file of ["balancer/Dockerfile", "web/Dockerfile"])
-      this.edit(file, /--from=gossipd/g, `--from=${gossipdImage}`);
+      this.edit(file, /--from=gossipd/g, `--from=${image}`);
     this.edit("compose.yaml", "8000:8000", `${siteAddress.host}:${siteAddress.port}:8000`);
     // Retries would hide lost requests.
     this.edit("balancer/haproxy.cfg", /retries \d+/, "retries 0");

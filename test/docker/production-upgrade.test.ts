@@ -1,0 +1,90 @@
+// Users keep their copy of docker/site, so that of each recorded release must work with this tree's image.
+import { cpSync } from "node:fs";
+import { join } from "node:path";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { readDocPage, root } from "../support/docs/doc-pages.js";
+import { createTempDir, removeTempDir } from "../support/harness/temp-dir.js";
+import { startLoad } from "../traffic/harness/start-load.js";
+import { releases } from "../traffic/support/releases.js";
+import { Site, siteAddress, siteDirectory } from "./production/site.js";
+import { buildTimeout, docker, gossipdImage, run } from "./support/engine.js";
+
+/** Stands for the user's image "gossipd", which an upgrade replaces. */
+const installedImage = "gossipd-installed";
+
+const currentVersion = JSON.parse(readDocPage("package.json")).version;
+
+const releasesWithSite = releases.slice(releases.findIndex((name) => name.startsWith("1.1.0-")));
+
+describe.for(releasesWithSite)(
+  "a copy of the site of %s",
+  { timeout: 2 * buildTimeout },
+  (release) => {
+    const [oldVersion, commit] = release.split("-");
+    const oldImage = `gossipd-release:${release}`;
+    let tree: string;
+
+    beforeAll(async () => {
+      tree = createTempDir("release");
+      const script = `git -C "$1" archive "$2" | tar -x && docker build --quiet -t "$3" -f docker/Dockerfile .`;
+      const args = ["-o", "pipefail", "-c", script, "bash", root, commit, oldImage];
+      await run("bash", args, { cwd: tree, timeout: buildTimeout });
+    });
+
+    afterAll(async () => {
+      removeTempDir(tree);
+      await docker("rmi", "--force", oldImage, installedImage);
+    });
+
+    test("is upgraded and downgraded unchanged, and its servers' deploys lose no request", async (context) => {
+      const site = await startOldSite(context);
+
+      await docker("tag", gossipdImage, installedImage);
+      await expectCleanDeploy(site, currentVersion);
+      await replaceBalancer(site, currentVersion);
+      await expectCleanDeploy(site, currentVersion);
+
+      await docker("tag", oldImage, installedImage);
+      await replaceBalancer(site, oldVersion);
+      await expectCleanDeploy(site, oldVersion);
+    });
+
+    test("needs no other change to use the current deploy script", async (context) => {
+      const site = await startOldSite(context);
+      for (const name of ["deploy.sh", "deploy"])
+        cpSync(join(siteDirectory, name), site.path(name), { recursive: true });
+
+      await expectCleanDeploy(site, oldVersion);
+    });
+
+    async function startOldSite(context): Promise<Site> {
+      await docker("tag", oldImage, installedImage);
+      const source = join(tree, "docker/site");
+      return await Site.start(context, { source, image: installedImage, release: "1" });
+    }
+  },
+);
+
+async function expectCleanDeploy(site: Site, version: string): Promise<void> {
+  const clients = { fresh: 2, kept: 2, post: 1, report: 1 };
+  const load = startLoad({ target: siteAddress, rate: 20, clients });
+  await load.waitForRequests(20);
+
+  const { output, status } = await site.deploy();
+
+  await load.waitForRequests(20);
+  expect((await load.stop()).lost).toEqual([]);
+  expect(status, output).toBe(0);
+  expect(output.match(/Clean stop/g)).toHaveLength(2);
+  expect(await site.project.runCommands("docker compose exec -T web gossipd version")).toContain(
+    version,
+  );
+}
+
+/** The site is down meanwhile, because it has only one balancer. */
+async function replaceBalancer(site: Site, version: string): Promise<void> {
+  await site.project.compose("up", "-d", "--build", "--no-deps", "balancer");
+  await site.project.exec("balancer", "gossipd wait -members 2 -tag role=web -serving -agree");
+  expect(await site.project.exec("balancer", "gossipd version")).toContain(version);
+  expect(await site.listReleases()).toEqual(["1"]);
+}
