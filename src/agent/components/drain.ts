@@ -157,7 +157,14 @@ export class DrainCoordinator {
       return;
     }
     log.info(
-      { balancer, member, state, ...(closed && { closedConnections: closed }), elapsedMs },
+      {
+        balancer,
+        member,
+        state,
+        ...(closed && { closedConnections: closed }),
+        elapsedMs,
+        ...(closed && { remedy: expiredDrainRemedy }),
+      },
       "load balancer finished draining this member",
     );
     if (warning === undefined) return;

@@ -90,6 +90,16 @@ test("advises both the drain timeout and the grace period if requests outlast th
   );
 });
 
+test("gives the same advice if the balancer has closed the requests", async ({ cluster }) => {
+  const agent = await cluster.join(["-drain-timeout=1h"]);
+  cluster.setReportedState('out","closed":1,"balancer":"edge');
+  agent.signal("SIGTERM");
+  expect(await agent.exited).toBe(0);
+  expect(agent.output).toMatch(
+    /finished draining .* closedConnections=1 .* raise -drain-timeout, and raise the grace period/,
+  );
+});
+
 test("leave warns and still succeeds if a balancer does not remove the member", async ({
   cluster,
 }) => {
