@@ -27,6 +27,12 @@ import { closeGossipSockets, openGossipSockets } from "./net/sockets/sockets.js"
 const joinGrace: Millis = seconds(2);
 
 /**
+ * Maximum time for which a balancer's reload delays the stop signal. A reload takes a fraction of
+ * that, and a slow script must not use up the container's grace period.
+ */
+const reloadGrace: Millis = seconds(2);
+
+/**
  * Manages the lifecycle of the local cluster member. The methods must be called in this order:
  * {@link start}, {@link listen}, {@link startAndJoin}, optionally {@link leave}, and {@link stop}.
  */
@@ -215,7 +221,17 @@ export class Agent {
   async #drainAndStopApp(): Promise<void> {
     const startedAt = monotonicNow();
     await this.#drainOnce();
+    if (this.context.app !== undefined) await this.#waitForReloads();
     await this.#stopApp(monotonicNow() - startedAt);
+  }
+
+  /**
+   * The application may be the proxy. While HAProxy reloads, it either ignores the stop signal and is
+   * killed at the timeout, or dies of it with all of its workers. No reload starts after the drain.
+   */
+  async #waitForReloads(): Promise<void> {
+    const { hub, lbComponent } = this.context;
+    await resolvesWithin(reloadGrace, Promise.all([hub.waitForReloads(), lbComponent.stop()]));
   }
 
   async #stopApp(drainTime: Millis | undefined): Promise<void> {

@@ -217,6 +217,11 @@ export class EventHub {
     return (await Promise.all(handlers.map(rerun)))[0];
   }
 
+  /** Resolves when no reload by a pool's script is in progress. The pool must have been stopped. */
+  waitForReloads(): Promise<void> {
+    return this.#scheduler.waitForReloads();
+  }
+
   /**
    * Drops queued events and waits briefly for running scripts. See {@link ScriptRunner.stop}.
    *

@@ -60,6 +60,8 @@ export class Scheduler {
   readonly #histories = new Map<string, TurnHistory>();
   /** When each group's {@link reloadPause} ends. */
   readonly #pauseEnds = new Map<string, Instant>();
+  /** The runs in progress that apply a pool's changes. Bounded by {@link maxConcurrentRuns}. */
+  readonly #poolRuns = new Set<Promise<void>>();
   /** The earliest future time for which the last search has found something waiting. */
   #wakeAt: Instant = blocked;
   #cancelTimer: () => void = () => {};
@@ -93,6 +95,14 @@ export class Scheduler {
     return new Promise((resolve) => {
       this.#onUserEventsStarted = resolve;
     });
+  }
+
+  /** Resolves when the running scripts have applied their pool changes, and every {@link reloadPause} has ended. */
+  async waitForReloads(): Promise<void> {
+    const { now, schedule } = this.#ctx;
+    await Promise.all(this.#poolRuns);
+    const pause = Math.max(immediately, ...this.#pauseEnds.values()) - now();
+    if (pause > 0) await new Promise<void>((resolve) => schedule(pause, resolve));
   }
 
   /** Prevents further runs. Running scripts are not interrupted. */
@@ -210,7 +220,10 @@ export class Scheduler {
       return;
     }
     this.#histories.set(handler.group, turn.history);
-    void this.#run(batch, prepared);
+    const run = this.#run(batch, prepared);
+    if (!isPoolChange(batch[0])) return;
+    this.#poolRuns.add(run);
+    void run.then(() => this.#poolRuns.delete(run));
   }
 
   async #run(batch: Batch, prepared: PreparedRun): Promise<void> {

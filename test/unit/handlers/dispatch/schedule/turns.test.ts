@@ -8,6 +8,7 @@ import {
 import {
   atVersion,
   createManualHub,
+  createManualPool,
   createPool,
   poolServer,
   poolServers,
@@ -177,4 +178,47 @@ test("a pool's update waits for only one batch of the joins that arrived with it
   const site = await createPool(["member-join=add", "member-update=retag"], [a]);
   const runs = await site.deliver([...poolServers(100), atVersion(2, a)]);
   expect(runs.map((run) => run.split(" ")[0])).toEqual(["add", "retag", "add"]);
+});
+
+describe("the wait for reloads", () => {
+  function startWait(site) {
+    const wait = { isOver: false };
+    site.pool?.stop();
+    void site.hub.waitForReloads().then(() => {
+      wait.isOver = true;
+    });
+    return wait;
+  }
+
+  test("ends 300 ms after a pool's running script, and no queued change starts", async () => {
+    const site = await createManualPool(["all"], [a, b]);
+    expect(await site.deliver([a, c])).toEqual(["all member-leave b"]);
+    const wait = startWait(site);
+    await site.finish("all");
+    await site.advance(299);
+    expect(wait.isOver).toBe(false);
+    expect(await site.advance(1)).toEqual([]);
+    expect(wait.isOver).toBe(true);
+  });
+
+  test("covers the rest of the pause after a script that has just ended", async () => {
+    const site = await createPool(["all"], [a]);
+    await site.deliver([a, b], 100);
+    const wait = startWait(site);
+    await site.advance(199);
+    expect(wait.isOver).toBe(false);
+    await site.advance(1);
+    expect(wait.isOver).toBe(true);
+  });
+
+  test.for([
+    ["a user event in a pool", () => createManualPool(["all"], [a]), userEvent("1")],
+    ["a join without a pool", () => createManualHub("all"), change("join", "a")],
+  ])("ignores %s", async ([, create, event]) => {
+    const site = await create();
+    expect(await site.send(event)).toHaveLength(1);
+    const wait = startWait(site);
+    await site.advance(0);
+    expect(wait.isOver).toBe(true);
+  });
 });
