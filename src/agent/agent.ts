@@ -226,8 +226,8 @@ export class Agent {
   }
 
   /**
-   * The application may be the proxy. While HAProxy reloads, it either ignores the stop signal and is
-   * killed at the timeout, or dies of it with all of its workers. No reload starts after the drain.
+   * The application may be the proxy. HAProxy ignores a stop signal while it reloads, and would then
+   * accept requests until it is killed. No reload starts after the drain.
    */
   async #waitForReloads(): Promise<void> {
     const { hub, lbComponent } = this.context;

@@ -12,6 +12,7 @@ VOLUME /var/lib/gossipd
 USER haproxy
 ENV LB_DIR=/var/lib/gossipd GOSSIPD_HANDLER_POOL=role=web GOSSIPD_SNAPSHOT_PATH=/var/lib/gossipd/snapshot
 ENV GOSSIPD_EVENT_HANDLERS='["member-join,member-leave,member-failed=/lb/update.sh"]'
-ENTRYPOINT ["gossipd", "run", "-stop-signal", "USR1", "--"]
+# The master passes USR1 on. A worker that gets it twice can die of it, and the master then kills the others.
+ENTRYPOINT ["gossipd", "run", "-stop-signal", "USR1", "-stop-main-only", "--"]
 # -n is the limit on concurrent connections. HAProxy needs two open files for each.
 CMD ["haproxy", "-W", "-n", "1900", "-f", "/lb", "-f", "/var/lib/gossipd/web.cfg", "-S", "/var/lib/gossipd/master.sock"]
