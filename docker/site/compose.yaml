@@ -30,6 +30,7 @@ services:
     hostname: balancer
     environment:
       <<: *cluster
+      # The seeds. On several hosts, deploy.sh replaces them for both services.
       GOSSIPD_RETRY_JOIN: web
     ports: ["8000:8000"]
     volumes: ["balancer:/var/lib/gossipd"]

@@ -53,8 +53,9 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
       .replace("10.0.0.11,10.0.0.12,10.0.0.13", `${second},${third}`)
       .replace("10.0.0.1,10.0.0.2", first);
     const shellOptions = { ...site.project.shellOptions, timeout: buildTimeout };
-    await run("sh", ["-ec", `export WATCH_TIME=0\n${commands}`], shellOptions);
+    const output = await run("sh", ["-ec", `export WATCH_TIME=0\n${commands}`], shellOptions);
 
+    expect(output.match(/the balancers return 503/g)).toHaveLength(1);
     expect(await fetchReleases()).toEqual(["1", "1"]);
     expect(await (await fetch(`http://${first}:8000/`)).text()).toBe("1");
     expect((await fetch(`http://${first}:7381/metrics`)).status).toBe(200);
@@ -93,7 +94,7 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
 
     site.write("web/release", "crash");
     const crash = await expectDeploy(1);
-    expect(crash).toContain("this release is broken");
+    expect(crash).toMatch(/rolling back.*: a new container crashed\n.*this release is broken/s);
     expect(crash).toMatch(new RegExp(`${second}: (\\w{12})\n  ${third}: \\1\n`));
 
     site.write("web/release", "2");
@@ -246,7 +247,8 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
     const inventory = site.read(".env").replace(/^GOSSIPD_ENCRYPT_KEY=.*\n/, "");
     await site.createKey();
     site.append(".env", inventory);
-    for (const host of hosts.addresses) await composeOn(host, "down");
+    for (const host of [second, third]) await composeOn(host, "down web");
+    await composeOn(first, "down balancer");
     expect(await expectDeploy(1)).toContain("no balancer is running");
     await expectDeploy(0, { SERVICE: "balancer" });
     await expectDeploy(0);

@@ -24,10 +24,10 @@ name_release() {
   failure="cannot name the release"
   built_image=$(docker image inspect --format '{{.Id}}' "$(read_image_name "$service")")
   content=$(docker image inspect --format '{{json .RootFS}} {{json .Config}}' "$built_image")
-  release_image=$project-$service:release-$(printf '%s\n' "$content" | print_digest)
+  release_image=$project-$service:content-$(printf '%s\n' "$content" | print_digest)
   settings=$(compose_for_host 0.0.0.0 none config "$service")
   release=$(printf '%s\n' "$settings" | awk '/^[^ ]/ { is_extension = /^x-/ } !is_extension && !/^      context:/' | print_digest)
-  echo "Release $release of $service"
+  echo "Release $release of $service, which is the image $release_image with the current settings"
 }
 
 print_digest() {
@@ -60,7 +60,7 @@ copy_job_images() {
 # Removes the host's images of the deployed service, except for those that a container uses.
 remove_unused_images() (
   used=$(list_containers "$service" --format '{{.Image}}') || exit 1
-  for name in $(docker images --format '{{.Repository}}:{{.Tag}}' "$project-$service:release-*"); do
+  for name in $(docker images --format '{{.Repository}}:{{.Tag}}' "$project-$service:content-*"); do
     contains "$used" "$name" || docker rmi "$name" >/dev/null
   done
   prune_images

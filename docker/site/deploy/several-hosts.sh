@@ -108,6 +108,8 @@ report_rollout() {
   verify_members || is_verified=false
   if [ "$is_verified" = true ]; then
     report_result
+    [ "$service" = web ] || [ -n "$expected_servers" ] ||
+      echo "No server is ready, so the balancers return 503. Deploy the servers with: ./deploy.sh"
   else
     result=2
   fi
@@ -138,7 +140,7 @@ roll_back_host() {
       docker rm "$id" >/dev/null
     done
   else
-    echo "$host: rolling back, after any drain in progress" >&2
+    echo "$host: rolling back, after any drain in progress: $(echo "${reason#"$host": }" | head -n 1)" >&2
     # A stop in the background may still send its signal, and a second one would kill the application.
     wait
     discard_containers "$new"
