@@ -19,6 +19,8 @@ set -euf
 cd "$(dirname "$0")"
 exec </dev/null
 
+# A shell that cannot read one of these files may exit with 2, which would mean that the release is deployed.
+trap 'echo "deploy.sh: cannot load deploy/; copy that directory together with this script" >&2; exit 1' EXIT
 . ./deploy/common.sh
 . ./deploy/config.sh
 . ./deploy/locks.sh
@@ -33,6 +35,7 @@ exec </dev/null
 . ./deploy/releases.sh
 . ./deploy/rotation.sh
 . ./deploy/several-hosts.sh
+trap - EXIT
 
 # Starts new containers beside the old ones, and stops those once the new ones have proved to work.
 deploy_to_this_host() {

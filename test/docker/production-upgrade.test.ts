@@ -1,5 +1,5 @@
 // Users keep their copy of docker/site, so that of each recorded release must work with this tree's image.
-import { cpSync } from "node:fs";
+import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { readDocPage, root } from "../support/docs/doc-pages.js";
@@ -51,9 +51,14 @@ describe.for(releasesWithSite)(
 
     test("needs no other change to use the current deploy script", async (context) => {
       const site = await startOldSite(context);
-      for (const name of ["deploy.sh", "deploy"])
-        cpSync(join(siteDirectory, name), site.path(name), { recursive: true });
+      cpSync(join(siteDirectory, "deploy.sh"), site.path("deploy.sh"));
+      rmSync(site.path("deploy"), { recursive: true, force: true });
+      expect(await site.deploy()).toEqual({
+        status: 1,
+        output: expect.stringContaining("copy that directory"),
+      });
 
+      cpSync(join(siteDirectory, "deploy"), site.path("deploy"), { recursive: true });
       await expectCleanDeploy(site, oldVersion);
     });
 

@@ -28,7 +28,7 @@ read_host_list() (
   addresses=
   for entry in $(echo "$value" | tr , ' '); do
     echo "$entry" | grep -Eqx "($octet\\.){3}$octet" ||
-      fail "$1: \"$entry\" is not an IPv4 address. List each host's private address, and put its user, port or name in ~/.ssh/config."
+      fail "$1: \"$entry\" is not an IPv4 address. List each host's private address, and put its user, port or name in ~/.ssh/config. If $1 is your application's variable, rename it, because it selects a deploy to several hosts."
     ! contains "$addresses" "$entry" || fail "$1: $entry is listed twice"
     addresses="$addresses $entry"
   done

@@ -75,7 +75,10 @@ test("the site's update.sh is the README's", () => {
 test("the site's haproxy.cfg is the tutorial's, apart from comments and what applications need", () => {
   const site = readDocPage("docker/site/balancer/haproxy.cfg")
     .replaceAll(/^ *#.*\n| +#.*/gm, "")
-    .replaceAll(/^ +(timeout tunnel|option forwardfor|log stdout|option httplog)\b.*\n/gm, "");
+    .replaceAll(
+      /^ +(timeout tunnel|option forwardfor|log stdout|option httplog|option dontlognull)\b.*\n/gm,
+      "",
+    );
   const settings = readHereDocument("docs/tutorial.md", "haproxy.cfg");
   expect(site).toBe(settings.replace("timeout server 30s", "timeout server 35s"));
 });
