@@ -27,12 +27,6 @@ import { closeGossipSockets, openGossipSockets } from "./net/sockets/sockets.js"
 const joinGrace: Millis = seconds(2);
 
 /**
- * Maximum time for which a balancer's reload delays the stop signal. A reload takes a fraction of
- * that, and a slow script must not use up the container's grace period.
- */
-const reloadGrace: Millis = seconds(2);
-
-/**
  * Manages the lifecycle of the local cluster member. The methods must be called in this order:
  * {@link start}, {@link listen}, {@link startAndJoin}, optionally {@link leave}, and {@link stop}.
  */
@@ -221,24 +215,20 @@ export class Agent {
   async #drainAndStopApp(): Promise<void> {
     const startedAt = monotonicNow();
     await this.#drainOnce();
-    if (this.context.app !== undefined) await this.#waitForReloads();
     await this.#stopApp(monotonicNow() - startedAt);
   }
 
-  /**
-   * The application may be the proxy. HAProxy ignores a stop signal while it reloads, and would then
-   * accept requests until it is killed. No reload starts after the drain.
-   */
-  async #waitForReloads(): Promise<void> {
-    const { hub, lbComponent } = this.context;
-    await resolvesWithin(reloadGrace, Promise.all([hub.waitForReloads(), lbComponent.stop()]));
-  }
-
   async #stopApp(drainTime: Millis | undefined): Promise<void> {
-    const stop = await this.context.app?.stop(drainTime);
+    const stop = await this.context.app?.stop(drainTime, () => this.#waitForReloads());
     if (stop === undefined || this.#isAppEndLogged) return;
     this.#isAppEndLogged = true;
     logStopReport(this.context.log, this.#drain.outcome, stop);
+  }
+
+  /** No reload starts after the drain, which has already stopped the balancer. */
+  async #waitForReloads(): Promise<void> {
+    const { hub, lbComponent } = this.context;
+    await Promise.all([hub.waitForReloads(), lbComponent.stop()]);
   }
 
   #notifyLeave(): void {

@@ -52,9 +52,14 @@ export interface SupervisedApp {
   /**
    * Stops the application and resolves with how it ended, or with undefined if it was never started.
    * `elapsed` is the time since the member started draining, or undefined if it did not drain.
+   * After a drain, `waitForReloads` briefly delays the stop signal. The application may be HAProxy,
+   * which ignores a signal while it reloads, and would then accept requests until it is killed.
    * Idempotent.
    */
-  stop(elapsed: Millis | undefined): Promise<ApplicationStop | undefined>;
+  stop(
+    elapsed: Millis | undefined,
+    waitForReloads: () => Promise<void>,
+  ): Promise<ApplicationStop | undefined>;
   /** Kills the application immediately. */
   kill(): void;
   /** Whether the application has been sent its stop signal and has not exited yet. */

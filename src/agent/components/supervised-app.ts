@@ -30,6 +30,9 @@ const shutdownBudget: Millis = seconds(7);
  */
 const minStopTimeout: Millis = seconds(3);
 
+/** A reload takes a fraction of this, and a slow script must not use up the container's grace period. */
+const maxReloadWait: Millis = seconds(2);
+
 /** Returns an application that runs `program` with `args` for the lifetime of the agent. */
 export function createSupervisedApp(
   settings: Settings,
@@ -51,6 +54,17 @@ export function createSupervisedApp(
   let supervisor: Supervisor | undefined;
   const exited = createDeferred();
   const kill = (): void => supervisor?.kill();
+
+  /** Resolves with the time since the start of the drain. */
+  async function delayStop(elapsed: Millis, waitForReloads: () => Promise<void>): Promise<Millis> {
+    const drainStartedAt = monotonicNow() - elapsed;
+    const delay = settings.stopDelay - elapsed;
+    if (delay > 0) await resolvesWithin(delay, exited.promise);
+    const reloadWait = computeReloadWait(settings, monotonicNow() - drainStartedAt);
+    await resolvesWithin(reloadWait, Promise.race([waitForReloads(), exited.promise]));
+    return monotonicNow() - drainStartedAt;
+  }
+
   return {
     stopSignal,
     kill,
@@ -103,11 +117,10 @@ export function createSupervisedApp(
       supervisor.start();
     },
 
-    async stop(elapsed) {
+    async stop(elapsed, waitForReloads) {
       if (supervisor === undefined) return undefined;
-      const delay = elapsed === undefined ? 0 : Math.max(0, settings.stopDelay - elapsed);
-      if (delay > 0) await resolvesWithin(delay, exited.promise);
-      supervisor.stop(stopSignal, computeShutdownGracePeriod(settings, (elapsed ?? 0) + delay));
+      const spent = elapsed === undefined ? 0 : await delayStop(elapsed, waitForReloads);
+      supervisor.stop(stopSignal, computeShutdownGracePeriod(settings, spent));
       await exited.promise;
       return supervisor.stopResult;
     },
@@ -118,6 +131,16 @@ export function createSupervisedApp(
 function toDegradation(readiness: AppReadiness, hasBeenReady: boolean): Degradation | undefined {
   if (readiness === "slow") return hasBeenReady ? "slow" : "cold";
   return readiness === "failing" ? "failing" : undefined;
+}
+
+/** Without a stop timeout, the wait for a reload must not take the shutdown beyond `shutdownBudget`. */
+export function computeReloadWait(
+  { stopTimeout }: Pick<Settings, "stopTimeout">,
+  elapsed: Millis,
+): Millis {
+  if (stopTimeout > 0) return maxReloadWait;
+  const spareTime = Math.max(0, shutdownBudget - minStopTimeout - elapsed);
+  return Math.min(maxReloadWait, spareTime);
 }
 
 /**

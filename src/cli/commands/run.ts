@@ -57,6 +57,7 @@ Signals:
   TERM, INT and the -stop-signal start a graceful shutdown:
     1. The state tag changes to "draining".
     2. gossipd waits for the load balancers (-drain-timeout, -stop-delay).
+       On a balancer, it also waits up to 2s for a reload that is in progress.
     3. The application stops (-stop-signal, -stop-main-only, -stop-timeout).
        Start a server directly, because npm start does not pass the signal on.
     4. gossipd logs whether the stop was clean, and leaves the cluster.
