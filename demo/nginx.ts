@@ -1,6 +1,6 @@
 import { spawnSync } from "node:child_process";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
-import { listChildProcesses, readProcessArgs } from "../src/system/processes.js";
+import { listChildProcesses, readProcessArgs } from "../src/system/processes/processes.js";
 import { ManagedProcess } from "../test/support/harness/managed-process.js";
 import { type DemoEnvironment, startTimeout } from "./environment.js";
 import { type DemoProxy, fetchStatus, type ListenConfig } from "./load-balancer.js";

@@ -52,7 +52,7 @@ case $1 in
   agent | doctor | handlers | lb | run | -*)
     GOSSIPD_SAVED_VARIABLES=$({ LC_ALL=C grep -azv '^[A-Za-z_][A-Za-z0-9_]*=' | od -An -v -tx1; } 2>&- < /proc/self/environ)
     [ "${#GOSSIPD_SAVED_VARIABLES}" -gt 131000 ] || export GOSSIPD_SAVED_VARIABLES
-    # Node.js raises this limit. See src/system/open-files-limit.ts.
+    # Node.js raises this limit. See src/system/processes/open-files-limit.ts.
     # shellcheck disable=SC2155,SC3045 # every shell that runs this script supports ulimit -Sn
     export GOSSIPD_SAVED_OPEN_FILES="$(ulimit -Sn)"
     ;;

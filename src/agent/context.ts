@@ -4,7 +4,7 @@ import type { EventHub } from "../handlers/dispatch/event-hub.js";
 import type { ReloadResult } from "../observe/introspection-methods.js";
 import type { PoolMemberView } from "../rpc/api.js";
 import type { Serf } from "../serf/serf.js";
-import type { Environment } from "../system/process-group.js";
+import type { Environment } from "../system/processes/process-group.js";
 import type { SupervisedApp } from "./component.js";
 import type { DnsComponent } from "./components/dns-component.js";
 import type { IdleGcScheduler } from "./components/idle-gc.js";

@@ -2,7 +2,7 @@ import { asOperatorErrorOrRethrow, OperatorError } from "../base/errors.js";
 import type { WarningCallback } from "../base/json/trailing-data.js";
 import { lazyImport } from "../base/lazy-import.js";
 import type { ReloadResult } from "../observe/introspection-methods.js";
-import { refreshPipes } from "../system/read-text.js";
+import { refreshPipes } from "../system/files/read-text.js";
 import { type AgentConfig, type ConfigInputs, loadConfig } from "./config/config.js";
 import { throwConfigError } from "./config/config-errors.js";
 import { loadAndCheckLbConfig } from "./config/lb-config.js";

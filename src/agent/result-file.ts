@@ -1,5 +1,5 @@
 import { CoalescedTask } from "../base/coalesced-task.js";
-import { replaceFile } from "../system/replace-file.js";
+import { replaceFile } from "../system/files/replace-file.js";
 import { wrapSystemErrorAsync } from "../system/system-errors.js";
 import { resultFileEnvVariable } from "./config/environment-layer.js";
 

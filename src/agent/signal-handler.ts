@@ -1,7 +1,7 @@
 import { type Millis, seconds } from "../base/units.js";
 import type { LeaveKind } from "../serf/snapshot/snapshot-recorder.js";
-import { exitAfterFlush } from "../system/process-exit.js";
-import { isInTerminalForeground } from "../system/processes.js";
+import { exitAfterFlush } from "../system/output/process-exit.js";
+import { isInTerminalForeground } from "../system/processes/processes.js";
 import type { Agent } from "./agent.js";
 import type { SupervisedApp } from "./component.js";
 import type { AgentStatusPrinter } from "./log/agent-output.js";

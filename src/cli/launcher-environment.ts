@@ -1,6 +1,6 @@
-import { setOriginalOpenFilesLimit } from "../system/open-files-limit.js";
-import { hideSystemPreload } from "../system/private-runtime.js";
-import type { Environment } from "../system/process-group.js";
+import { setOriginalOpenFilesLimit } from "../system/processes/open-files-limit.js";
+import type { Environment } from "../system/processes/process-group.js";
+import { hideSystemPreload } from "../system/subprocess/private-runtime.js";
 
 /**
  * Undoes the changes that the shell launchers (bin/gossipd.js and docker/image/gossipd.sh) make to

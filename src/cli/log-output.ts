@@ -2,10 +2,10 @@ import { fstatSync } from "node:fs";
 import { inspect } from "node:util";
 import { formatSystemError } from "../base/system-errors.js";
 import type { Bytes, Millis } from "../base/units.js";
-import { LogFile, type LostLinesFormatter } from "../system/log-file.js";
-import { NonBlockingWriter } from "../system/non-blocking-writer.js";
-import { toOutputFile } from "../system/output-file.js";
-import { exitAfterFlush, setCrashReporter } from "../system/process-exit.js";
+import { LogFile, type LostLinesFormatter } from "../system/output/log-file.js";
+import { NonBlockingWriter } from "../system/output/non-blocking-writer.js";
+import { toOutputFile } from "../system/output/output-file.js";
+import { exitAfterFlush, setCrashReporter } from "../system/output/process-exit.js";
 import { isFileStream, type StandardStream } from "./standard-output.js";
 
 /**

@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { basename } from "node:path";
 import { OperatorError } from "../base/errors.js";
 import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
-import { neutralizeDebugSignals } from "../system/debug-signals.js";
+import { neutralizeDebugSignals } from "../system/processes/debug-signals.js";
 import { FlagError, HelpRequestedError, hasHelpFlag, parseArguments, UsageError } from "./argv.js";
 import type { CliCommand, ParsedArgs, Terminal } from "./command.js";
 import { printErrorAdvice } from "./error-advice.js";

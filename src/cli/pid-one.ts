@@ -2,7 +2,7 @@ import { spawnSync } from "node:child_process";
 import { constants as system } from "node:os";
 import { dirname, join } from "node:path";
 import { isExecutable } from "../system/paths.js";
-import type { Environment } from "../system/process-group.js";
+import type { Environment } from "../system/processes/process-group.js";
 
 /** The parts of `process` that are needed to restart the program under an init. */
 export interface RestartableProcess {

@@ -9,7 +9,7 @@ import { stripQuotes } from "../base/text/shell-words.js";
 import type { Millis } from "../base/units.js";
 import { RpcClient } from "../rpc/client.js";
 import { HandshakeError, type RpcConnectOptions, type RpcTimeouts } from "../rpc/connection.js";
-import { parsePortOrService } from "../system/port-number.js";
+import { parsePortOrService } from "../system/network/port-number.js";
 import { defineFlags, type FlagSpec, type ParsedArgs, type Terminal } from "./command.js";
 import { AdvisedError, type ErrorAdvice } from "./error-advice.js";
 

@@ -2,7 +2,7 @@ import type { IncomingHttpHeaders } from "node:http";
 import { isIP, type Socket } from "node:net";
 import { hostname } from "node:os";
 import { createTokenVerifier, getClientIp } from "../rpc/listener.js";
-import { readTextFile } from "../system/read-text.js";
+import { readTextFile } from "../system/files/read-text.js";
 import { HttpError } from "./http-error.js";
 import type { HttpExchange } from "./route.js";
 

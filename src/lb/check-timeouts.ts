@@ -1,5 +1,5 @@
 import { type Millis, seconds } from "../base/units.js";
-import type { PhaseTimeouts } from "../system/probe.js";
+import type { PhaseTimeouts } from "../system/network/probe.js";
 import type { HealthCheckConfig } from "./config/config.js";
 import type { HealthCheckTarget } from "./policy/decision.js";
 

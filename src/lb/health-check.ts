@@ -4,7 +4,7 @@ import type { Socket } from "node:net";
 import { setImmediate as nextLoopIteration } from "node:timers/promises";
 import { getErrnoCode } from "../base/system-errors.js";
 import type { Millis } from "../base/units.js";
-import { ProbeTimeoutError, probeSocket } from "../system/probe.js";
+import { ProbeTimeoutError, probeSocket } from "../system/network/probe.js";
 import { getAttemptTimeouts } from "./check-timeouts.js";
 import type { HealthCheckTarget } from "./policy/decision.js";
 import { SocketWrapper } from "./socket-wrapper.js";

@@ -5,7 +5,7 @@ import { createDeferred } from "../base/deferred.js";
 import { getErrorMessage } from "../base/errors.js";
 import { TokenBucket } from "../base/time/token-bucket.js";
 import type { Millis } from "../base/units.js";
-import { ConnectionLimiter } from "../system/connection-limiter.js";
+import { ConnectionLimiter } from "../system/network/connection-limiter.js";
 import type { RpcApi } from "./api.js";
 import { type RpcCounters, type RpcLimits, type RpcServerContext, rpcLimits } from "./host.js";
 import { bindServer, createTokenVerifier, getClientIp } from "./listener.js";

@@ -13,13 +13,13 @@ import {
   signalGroup,
   signalProcess,
   toSignalStatus,
-} from "../system/process-group.js";
+} from "../system/processes/process-group.js";
 import {
   isStillRunning,
   listProcesses,
   type ProcessEntry,
   readProcessEntrySync,
-} from "../system/processes.js";
+} from "../system/processes/processes.js";
 import {
   type ApplicationLaunchSpec,
   shouldRunInForeground,

@@ -4,11 +4,11 @@ import { lateResponseLimit } from "../base/cluster/degraded.js";
 import { formatSystemError } from "../base/system-errors.js";
 import { formatDuration } from "../base/time/duration.js";
 import type { Millis } from "../base/units.js";
-import { OutputTailBuffer } from "../system/output-tail.js";
-import { shellPath } from "../system/private-runtime.js";
-import { startUrlProbe, tryConnect } from "../system/probe.js";
-import type { Environment } from "../system/process-group.js";
-import { Subprocess, type SubprocessExit } from "../system/subprocess.js";
+import { startUrlProbe, tryConnect } from "../system/network/probe.js";
+import type { Environment } from "../system/processes/process-group.js";
+import { OutputTailBuffer } from "../system/subprocess/output-tail.js";
+import { shellPath } from "../system/subprocess/private-runtime.js";
+import { Subprocess, type SubprocessExit } from "../system/subprocess/subprocess.js";
 import { raceTimeout, resolvesWithin } from "../system/timers.js";
 import type { ReadinessCheck } from "./checks.js";
 

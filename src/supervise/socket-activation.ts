@@ -1,8 +1,8 @@
 import { fstatSync } from "node:fs";
 import type { StructuredLogger } from "../base/log.js";
 import { isExecutable, trySyscall } from "../system/paths.js";
-import { shellPath } from "../system/private-runtime.js";
-import type { Environment } from "../system/process-group.js";
+import type { Environment } from "../system/processes/process-group.js";
+import { shellPath } from "../system/subprocess/private-runtime.js";
 
 /** The descriptors that the application inherits, and the environment that describes them. */
 export interface SocketActivation {

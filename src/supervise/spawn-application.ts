@@ -1,14 +1,18 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { isatty } from "node:tty";
 import { shellQuote } from "../base/text/shell-words.js";
+import { findInPath } from "../system/paths.js";
 import {
   getOriginalOpenFilesLimit,
   withOriginalOpenFilesLimit,
-} from "../system/open-files-limit.js";
-import { findInPath } from "../system/paths.js";
-import { hideSystemPreload, resolveSystemProgram, shellPath } from "../system/private-runtime.js";
-import type { Environment } from "../system/process-group.js";
-import { isInTerminalForeground, readOpenFilesLimit } from "../system/processes.js";
+} from "../system/processes/open-files-limit.js";
+import type { Environment } from "../system/processes/process-group.js";
+import { isInTerminalForeground, readOpenFilesLimit } from "../system/processes/processes.js";
+import {
+  hideSystemPreload,
+  resolveSystemProgram,
+  shellPath,
+} from "../system/subprocess/private-runtime.js";
 
 /** The program to run and its arguments. They are not interpreted by a shell. */
 export interface ApplicationLaunchSpec {

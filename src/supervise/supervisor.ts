@@ -1,6 +1,6 @@
 import type { StructuredLogger } from "../base/log.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
-import { toSignalStatus } from "../system/process-group.js";
+import { toSignalStatus } from "../system/processes/process-group.js";
 import type { ApplicationExit, SupervisedApplication } from "./application.js";
 import { formatExitStatus } from "./application-exit.js";
 import { findCheckRemedy } from "./check-remedy.js";

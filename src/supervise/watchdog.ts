@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
-import { shellPath } from "../system/private-runtime.js";
-import type { Environment } from "../system/process-group.js";
+import type { Environment } from "../system/processes/process-group.js";
+import { shellPath } from "../system/subprocess/private-runtime.js";
 
 /** Environment variable that identifies the processes of one application run. */
 const markerVariable = "RUN_BY_GOSSIPD";

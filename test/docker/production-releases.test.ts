@@ -1,7 +1,7 @@
 // How the site's deploy.sh treats a release: its watch, its image, its jobs, and what it cleans up.
 import { existsSync, mkdirSync, utimesSync, writeFileSync } from "node:fs";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { signalGroup } from "../../src/system/process-group.js";
+import { signalGroup } from "../../src/system/processes/process-group.js";
 import { readCodeBlock } from "../support/docs/doc-pages.js";
 import { pause, timeUntil } from "../support/harness/waiting.js";
 import { findProgram } from "../support/system/programs.js";

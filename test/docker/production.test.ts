@@ -1,6 +1,6 @@
 // Runs a copy of docker/site as the production checklist says, and deploys with its script.
 import { describe, expect, onTestFinished, test } from "vitest";
-import { signalGroup } from "../../src/system/process-group.js";
+import { signalGroup } from "../../src/system/processes/process-group.js";
 import { defaultWaitTimeout, timeUntil } from "../support/harness/waiting.js";
 import { startLoad } from "../traffic/harness/start-load.js";
 import { Site, siteAddress } from "./production/site.js";

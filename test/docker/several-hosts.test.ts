@@ -1,6 +1,6 @@
 // Deploys a copy of docker/site to three hosts over SSH. The tests share the hosts, and each continues from the previous one.
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { signalGroup } from "../../src/system/process-group.js";
+import { signalGroup } from "../../src/system/processes/process-group.js";
 import { readCodeBlock, readShellBlock } from "../support/docs/doc-pages.js";
 import { createTempDir, removeTempDir } from "../support/harness/temp-dir.js";
 import { timeUntil } from "../support/harness/waiting.js";

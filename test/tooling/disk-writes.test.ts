@@ -21,7 +21,7 @@ const allowedBlockingWrites = {
     "replaceFileSync",
     "rmSync",
   ],
-  "system/file-calls.ts": [
+  "system/files/file-calls.ts": [
     "blockingCalls",
     "writeFileSync",
     "writeSync",
@@ -32,10 +32,10 @@ const allowedBlockingWrites = {
     "renameSync",
     "rmSync",
   ],
-  "system/replace-file.ts": ["replaceFileSync", "blockingCalls", "unlinkSync"],
+  "system/files/replace-file.ts": ["replaceFileSync", "blockingCalls", "unlinkSync"],
   // The health file, which is in memory.
   "agent/components/health-file.ts": ["writeSync", "writeAndRenameSync", "openSync", "rmSync"],
-  "system/write-and-rename.ts": [
+  "system/files/write-and-rename.ts": [
     "writeAndRenameSync",
     "rmSync",
     "writeFileSync",
@@ -45,8 +45,8 @@ const allowedBlockingWrites = {
   // The source of a child process.
   "lb/drivers/shared/run-program.ts": ["console.error"],
   // Pipes.
-  "system/anonymous-pipes.ts": ["fchmodSync"],
-  "system/subprocess.ts": ["writeSync"],
+  "system/subprocess/anonymous-pipes.ts": ["fchmodSync"],
+  "system/subprocess/subprocess.ts": ["writeSync"],
 };
 
 /** Code that runs only in commands other than `agent`, `run` and `lb watch`. */
@@ -91,7 +91,7 @@ test("the agent's code has no blocking writes but the listed ones", () => {
 
 test("every module that writes through the thread pool uses the write slots", () => {
   const writers = sources.filter(({ text }) => threadPoolWrite.test(text));
-  expect(writers.map(({ path }) => path)).toContain("system/output-file.ts");
+  expect(writers.map(({ path }) => path)).toContain("system/output/output-file.ts");
   const unlimited = writers.filter(({ text }) => !text.includes("/write-slots.js"));
   expect(unlimited.map(({ path }) => path)).toEqual([]);
 });

@@ -2,9 +2,9 @@ import { closeSync, fstatSync, openSync, readFileSync, rmSync, writeSync } from 
 import { uptime } from "node:os";
 import { type Millis, seconds } from "../../base/units.js";
 import { type AgentHealthInput, evaluateAgentHealth } from "../../observe/health.js";
+import { writeAndRenameSync } from "../../system/files/write-and-rename.js";
 import { trySyscall } from "../../system/paths.js";
 import { scheduleTimeout } from "../../system/timers.js";
-import { writeAndRenameSync } from "../../system/write-and-rename.js";
 import type { AgentComponent } from "../component.js";
 import { healthFileEnvVariable } from "../config/environment-layer.js";
 

@@ -6,7 +6,7 @@ import { parseFirstJsonValue } from "../../base/json/json-value.js";
 import type { WarningCallback } from "../../base/json/trailing-data.js";
 import { formatTruncatedList } from "../../base/text/format-text.js";
 import { parseDuration } from "../../base/time/duration.js";
-import { readTextFile } from "../../system/read-text.js";
+import { readTextFile } from "../../system/files/read-text.js";
 import { hasOtherPurpose, listConfigDirectory, wrapReadError } from "./config-directory.js";
 import { type ConfigErrorHandler, tryOrReportError } from "./config-errors.js";
 import { type ConfigLayer, mergeConfigLayers } from "./merge.js";

@@ -5,7 +5,7 @@ import type { WarningCallback } from "../../base/json/trailing-data.js";
 import { stripQuotes } from "../../base/text/shell-words.js";
 import { formatDuration, parseDuration } from "../../base/time/duration.js";
 import { type AnyHandlerSpec, parseAnyHandlerSpec } from "../../handlers/dispatch/handler-spec.js";
-import type { Environment } from "../../system/process-group.js";
+import type { Environment } from "../../system/processes/process-group.js";
 import { getMdnsServiceName } from "../net/seeds/mdns-records.js";
 import { getInterfaceAddresses } from "../net/sockets/interfaces.js";
 import { type ConfigErrorHandler, throwConfigError, tryOrReportError } from "./config-errors.js";

@@ -7,7 +7,7 @@ import { isStringArray, tryParseJson, tryParseJsonObject } from "../../base/json
 import type { WarningCallback } from "../../base/json/trailing-data.js";
 import { stripQuotes } from "../../base/text/shell-words.js";
 import { parseDuration } from "../../base/time/duration.js";
-import type { Environment } from "../../system/process-group.js";
+import type { Environment } from "../../system/processes/process-group.js";
 import { type ConfigErrorHandler, tryOrReportError } from "./config-errors.js";
 import type { ConfigLayer } from "./merge.js";
 import {

@@ -5,7 +5,7 @@ import { parseFirstJsonValue } from "../../base/json/json-value.js";
 import type { WarningCallback } from "../../base/json/trailing-data.js";
 import { encodeBase64 } from "../../base/text/base64.js";
 import type { Bytes } from "../../base/units.js";
-import { readTextFile } from "../../system/read-text.js";
+import { readTextFile } from "../../system/files/read-text.js";
 import { wrapSystemError, wrapSystemErrorAsync } from "../../system/system-errors.js";
 import { Keyring } from "../../wire/keyring.js";
 import type { Settings } from "../config/settings.js";

@@ -1,8 +1,12 @@
 import { runIgnoringOperatorError } from "../../base/errors.js";
 import { findTrailingData } from "../../base/json/json-value.js";
+import { readTextFile } from "../../system/files/read-text.js";
+import {
+  type FileModePolicy,
+  replaceFile,
+  replaceFileSync,
+} from "../../system/files/replace-file.js";
 import { getPathKind } from "../../system/paths.js";
-import { readTextFile } from "../../system/read-text.js";
-import { type FileModePolicy, replaceFile, replaceFileSync } from "../../system/replace-file.js";
 
 /**
  * Replaces the first JSON value in a file, with two-space indentation, and preserves any trailing

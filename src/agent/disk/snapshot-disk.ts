@@ -3,9 +3,9 @@ import { copyFile, link, rename, rm } from "node:fs/promises";
 import { OperatorError } from "../../base/errors.js";
 import { getErrnoCode } from "../../base/system-errors.js";
 import type { Bytes } from "../../base/units.js";
-import { type OutputFile, openOutputFile, writeAllBytes } from "../../system/output-file.js";
-import { writeFileInPlace } from "../../system/write-in-place.js";
-import { withWriteSlot } from "../../system/write-slots.js";
+import { writeFileInPlace } from "../../system/files/write-in-place.js";
+import { withWriteSlot } from "../../system/files/write-slots.js";
+import { type OutputFile, openOutputFile, writeAllBytes } from "../../system/output/output-file.js";
 
 /**
  * The file system operations that the snapshot needs. They throw system errors. Tests substitute an

@@ -9,11 +9,11 @@ import {
   type SnapshotAccumulator,
   type SnapshotRecord,
 } from "../../serf/snapshot/snapshot.js";
-import { BackgroundWriter, type WriteBatch } from "../../system/background-writer.js";
-import { type OutputFile, writeAllBytes } from "../../system/output-file.js";
+import { requiresInPlaceWrite } from "../../system/files/write-in-place.js";
+import { BackgroundWriter, type WriteBatch } from "../../system/output/background-writer.js";
+import { type OutputFile, writeAllBytes } from "../../system/output/output-file.js";
 import { DiskErrorTracker } from "../../system/system-errors.js";
 import type { TimeoutScheduler } from "../../system/timers.js";
-import { requiresInPlaceWrite } from "../../system/write-in-place.js";
 import { emptyBytes } from "../../wire/bytes.js";
 import { encodeText } from "../../wire/text.js";
 import { createSyncedFile, type SnapshotFileSystem } from "./snapshot-disk.js";

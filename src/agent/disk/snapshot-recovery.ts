@@ -11,12 +11,12 @@ import {
   type SnapshotReplay,
   type SnapshotState,
 } from "../../serf/snapshot/snapshot.js";
+import { findCorruptFileBackupPath } from "../../system/files/quarantine.js";
+import { stripBom } from "../../system/files/text-encoding.js";
+import { requiresInPlaceWrite } from "../../system/files/write-in-place.js";
 import { trySyscall } from "../../system/paths.js";
-import { findCorruptFileBackupPath } from "../../system/quarantine.js";
 import { describeExpectedError } from "../../system/system-errors.js";
-import { stripBom } from "../../system/text-encoding.js";
 import { scheduleTimeout } from "../../system/timers.js";
-import { requiresInPlaceWrite } from "../../system/write-in-place.js";
 import { decodeText, encodeText } from "../../wire/text.js";
 import type { Settings } from "../config/settings.js";
 import { monotonicNow } from "../net/sockets/driver.js";

@@ -1,7 +1,7 @@
 import { getErrorMessage } from "../../base/errors.js";
 import type { LogFields } from "../../base/log.js";
-import type { LostLinesFormatter } from "../../system/log-file.js";
-import { setCrashReporter } from "../../system/process-exit.js";
+import type { LostLinesFormatter } from "../../system/output/log-file.js";
+import { setCrashReporter } from "../../system/output/process-exit.js";
 import type { LogLevel } from "./log-levels.js";
 import { LogRouter } from "./log-router.js";
 

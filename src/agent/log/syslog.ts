@@ -4,8 +4,8 @@ import { connect, type Socket } from "node:net";
 import { OperatorError, wrapOperatorError } from "../../base/errors.js";
 import { getErrnoCode } from "../../base/system-errors.js";
 import { type Millis, seconds } from "../../base/units.js";
-import { NonBlockingWriter } from "../../system/non-blocking-writer.js";
-import { tryConnect } from "../../system/probe.js";
+import { tryConnect } from "../../system/network/probe.js";
+import { NonBlockingWriter } from "../../system/output/non-blocking-writer.js";
 import {
   formatSyslogPriority,
   type LogLevel,

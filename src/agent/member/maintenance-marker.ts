@@ -5,8 +5,8 @@ import { getMemberServiceState, stateTagName } from "../../base/cluster/member.j
 import { CoalescedTask } from "../../base/coalesced-task.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { formatSystemError } from "../../base/system-errors.js";
-import { replaceFile, replaceFileSync } from "../../system/replace-file.js";
-import { withWriteSlot } from "../../system/write-slots.js";
+import { replaceFile, replaceFileSync } from "../../system/files/replace-file.js";
+import { withWriteSlot } from "../../system/files/write-slots.js";
 import type { Settings } from "../config/settings.js";
 
 type Tags = ReadonlyMap<string, string>;

@@ -5,7 +5,7 @@ import { OperatorError, withErrorPrefix } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { computeBackoff } from "../../base/time/backoff.js";
 import { type Millis, minutes, seconds } from "../../base/units.js";
-import { NonBlockingWriter } from "../../system/non-blocking-writer.js";
+import { NonBlockingWriter } from "../../system/output/non-blocking-writer.js";
 import { describeSystemError } from "../../system/system-errors.js";
 import { type ConfigErrorHandler, tryOrReportError } from "../config/config-errors.js";
 import type { Settings } from "../config/settings.js";

@@ -8,7 +8,7 @@ import {
   listConfiguredScripts,
 } from "../../handlers/dispatch/handler-spec.js";
 import { defaultSearchPath } from "../../system/paths.js";
-import type { Environment } from "../../system/process-group.js";
+import type { Environment } from "../../system/processes/process-group.js";
 import { getWorkingDirectory } from "../../system/working-directory.js";
 
 /** The checks start shells, so they wait until the handlers have had the first events. */

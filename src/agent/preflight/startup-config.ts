@@ -7,7 +7,7 @@ import type { LbConfig } from "../../lb/config/config.js";
 import { type SerfConfig, serfDefaults } from "../../serf/config.js";
 import { type TimingProfile, timingProfiles } from "../../swim/config.js";
 import { validateNodeName } from "../../swim/members/member.js";
-import { readOpenFilesLimit } from "../../system/processes.js";
+import { readOpenFilesLimit } from "../../system/processes/processes.js";
 import type { AgentConfig } from "../config/config.js";
 import { type DnsServerConfig, parseDnsServerConfig } from "../config/dns-server-config.js";
 import { loadAndCheckLbConfig } from "../config/lb-config.js";

@@ -112,7 +112,7 @@ export function registerDoctorQueries(
 
 async function checkPort(port: number, member: Member | undefined): Promise<HostPortStatus> {
   const { getPortListenStatus, readListeningSockets } = await lazyImport(
-    () => import("../../system/listening-sockets.js"),
+    () => import("../../system/network/listening-sockets.js"),
   );
   const { isServiceBehindNat } = await lazyImport(() => import("../../doctor/cluster/nat.js"));
   const { findListenerFamily } = await lazyImport(

@@ -5,7 +5,7 @@ import { warnAboutIgnoredJson } from "../../base/json/ignored-json.js";
 import { isObject, isStringArray } from "../../base/json/json-object.js";
 import { parseFirstJsonValue } from "../../base/json/json-value.js";
 import type { WarningCallback } from "../../base/json/trailing-data.js";
-import { readTextFile } from "../../system/read-text.js";
+import { readTextFile } from "../../system/files/read-text.js";
 
 const statuses: readonly Member["status"][] = ["alive", "leaving", "left", "failed"];
 

@@ -1,7 +1,7 @@
 import type { Millis } from "../../base/units.js";
 import { ScriptRun, type ScriptRunOptions } from "../../handlers/script/script-run.js";
-import { signalProcess } from "../../system/process-group.js";
-import { listProcesses } from "../../system/processes.js";
+import { signalProcess } from "../../system/processes/process-group.js";
+import { listProcesses } from "../../system/processes/processes.js";
 
 type TrialInput = Pick<ScriptRunOptions, "script" | "cwd" | "environment" | "stdin" | "timeout">;
 

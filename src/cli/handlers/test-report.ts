@@ -5,7 +5,7 @@ import type { Bytes } from "../../base/units.js";
 import { notExecutableSummary } from "../../doctor/host/executable.js";
 import { buildHandlerInput, type HandlerEvent } from "../../handlers/script/handler-input.js";
 import { slowScriptThreshold } from "../../handlers/script/script-run.js";
-import type { Environment } from "../../system/process-group.js";
+import type { Environment } from "../../system/processes/process-group.js";
 import { escapeControlCharacters } from "../output.js";
 import type { ChangedFile } from "./directory-snapshot.js";
 import { formatScriptOutput } from "./format.js";

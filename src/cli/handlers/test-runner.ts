@@ -18,8 +18,8 @@ import {
   isExecutable,
   listExecutableCandidates,
 } from "../../system/paths.js";
-import { shellPath } from "../../system/private-runtime.js";
-import type { Environment } from "../../system/process-group.js";
+import type { Environment } from "../../system/processes/process-group.js";
+import { shellPath } from "../../system/subprocess/private-runtime.js";
 import { omitDeletedDirectory } from "../../system/working-directory.js";
 import { createPrivateDirectoryCopy } from "./directory-copy.js";
 import {

@@ -6,7 +6,7 @@ import {
 import type { LbStatus } from "../../lb/report/status.js";
 import type { RpcStats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { isPidRunning } from "../../system/process-group.js";
+import { isPidRunning } from "../../system/processes/process-group.js";
 
 export interface LoadedLbStatus {
   readonly status: LbStatus;

@@ -6,9 +6,9 @@ import type { StructuredLogger } from "../../base/log.js";
 import { type BackoffRange, computeBackoff } from "../../base/time/backoff.js";
 import { type Instant, type Millis, minutes, seconds } from "../../base/units.js";
 import { UntrustedMemberListError } from "../../lb/member-list-trust.js";
-import { getNodeCommand } from "../../system/private-runtime.js";
-import type { Environment } from "../../system/process-group.js";
-import { writeAndRenameSync } from "../../system/write-and-rename.js";
+import { writeAndRenameSync } from "../../system/files/write-and-rename.js";
+import type { Environment } from "../../system/processes/process-group.js";
+import { getNodeCommand } from "../../system/subprocess/private-runtime.js";
 import { hideNodeOptions } from "../launcher-environment.js";
 
 // No event is fired when a service starts or dies, or when a safeguard expires. As an event handler,

@@ -8,7 +8,7 @@ import type { BalancerHost, FollowedAgent } from "../../lb/balancer-host.js";
 import { lbQueryNames } from "../../lb/cluster/queries.js";
 import type { RpcEvent } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { setExitHooks } from "../../system/process-exit.js";
+import { setExitHooks } from "../../system/output/process-exit.js";
 import { raceTimeout, scheduleTimeout, type TimeoutScheduler } from "../../system/timers.js";
 import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
 import { findErrorAdvice, printErrorAdvice } from "../error-advice.js";

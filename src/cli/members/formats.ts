@@ -7,7 +7,7 @@ import { stripLiquidPosition } from "../../base/input/liquid-errors.js";
 import { sortEntriesByKey } from "../../base/text/compare-strings.js";
 import { isHostLabel, maxDnsNameLength } from "../../base/text/dns-name.js";
 import { shellQuote } from "../../base/text/shell-words.js";
-import { readTextFile } from "../../system/read-text.js";
+import { readTextFile } from "../../system/files/read-text.js";
 import type { ParsedArgs } from "../command.js";
 import { escapeControlCharacters, escapeJsonCharacter, toSortedObject } from "../output.js";
 

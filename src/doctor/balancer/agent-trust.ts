@@ -1,8 +1,8 @@
 import type { AgentDiagnosticInfo } from "../../observe/agent-setup.js";
-import { listProcessTreeListeners } from "../../system/listening-sockets.js";
-import { sharesRootDirectory } from "../../system/namespaces.js";
-import { parseSocketTable, readSocketTable, tcpStates } from "../../system/socket-table.js";
-import { isTrustedUser } from "../../system/trust.js";
+import { listProcessTreeListeners } from "../../system/network/listening-sockets.js";
+import { parseSocketTable, readSocketTable, tcpStates } from "../../system/network/socket-table.js";
+import { sharesRootDirectory } from "../../system/processes/namespaces.js";
+import { isTrustedUser } from "../../system/processes/trust.js";
 import type { ProxyTaskContext } from "./proxy-task-context.js";
 
 /**

@@ -13,7 +13,7 @@ import {
   type LbStatus,
 } from "../../lb/report/status.js";
 import { getPathKind } from "../../system/paths.js";
-import { isPidRunning } from "../../system/process-group.js";
+import { isPidRunning } from "../../system/processes/process-group.js";
 import {
   createHostRemediationStep,
   type DoctorCheckName,

@@ -20,8 +20,8 @@ import {
   findSocketOwner,
   readListeningSockets,
   type SocketOwner,
-} from "../../system/listening-sockets.js";
-import { readProcessArgs, readProcessStartTime } from "../../system/processes.js";
+} from "../../system/network/listening-sockets.js";
+import { readProcessArgs, readProcessStartTime } from "../../system/processes/processes.js";
 import { type Finding, FindingCollector, type RemediationStep } from "../finding.js";
 import type { ProxyCheckContext } from "./proxy-inspection.js";
 

@@ -5,8 +5,8 @@ import {
 } from "../../base/errors.js";
 import { pluralize } from "../../base/text/format-text.js";
 import { servicePoolPrefix } from "../../lb/config/service-pools.js";
-import { readTextAnyEncoding } from "../../system/read-text.js";
-import { isProtectedPath } from "../../system/trust.js";
+import { readTextAnyEncoding } from "../../system/files/read-text.js";
+import { isProtectedPath } from "../../system/processes/trust.js";
 import { appendRemediationStep, type Finding, FindingCollector } from "../finding.js";
 import { checkReadableFile } from "../host/paths.js";
 import { findProxyExecutable } from "../host/programs.js";

@@ -1,4 +1,4 @@
-import type { Environment } from "../../system/process-group.js";
+import type { Environment } from "../../system/processes/process-group.js";
 import type { AgentConnection } from "../cluster/agent-connection.js";
 import type { ConfiguredHandler } from "../handlers/handlers.js";
 import type { ExecutionEnvironment } from "../host/programs.js";

@@ -13,8 +13,8 @@ import {
   findSocketOwner,
   type ListeningSocket,
   readListeningSockets,
-} from "../../system/listening-sockets.js";
-import { probeSocket } from "../../system/probe.js";
+} from "../../system/network/listening-sockets.js";
+import { probeSocket } from "../../system/network/probe.js";
 import { isRemoteHost } from "../cluster/loopback.js";
 import {
   createHostRemediationStep,

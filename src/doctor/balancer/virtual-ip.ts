@@ -5,8 +5,8 @@ import { runProgram } from "../../lb/drivers/shared/run-program.js";
 import type { MembershipView } from "../../lb/model/membership-view.js";
 import { holdsVirtualIp, parseVipClaim, vipClaimTag } from "../../lb/model/vip-claim.js";
 import type { LbStatus } from "../../lb/report/status.js";
+import { readTextAnyEncoding } from "../../system/files/read-text.js";
 import { getPathKind } from "../../system/paths.js";
-import { readTextAnyEncoding } from "../../system/read-text.js";
 import {
   createHostRemediationStep,
   type Finding,

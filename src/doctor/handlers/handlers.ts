@@ -4,7 +4,7 @@ import { parseFirstShellCommand } from "../../base/text/shell-words.js";
 import { formatDuration } from "../../base/time/duration.js";
 import type { HandlerRun, HandlerStatus } from "../../observe/handler-run.js";
 import { findInPath, getPathKind, isExecutable } from "../../system/paths.js";
-import { getShellSearchPath, shellPath } from "../../system/private-runtime.js";
+import { getShellSearchPath, shellPath } from "../../system/subprocess/private-runtime.js";
 import type { Finding, RemediationStep } from "../finding.js";
 import { FindingCollector, quotePath, quotePositionalArgument } from "../finding.js";
 import { checkExecutable } from "../host/executable.js";

@@ -3,7 +3,10 @@ import { parseIp } from "../../base/cluster/address.js";
 import { isRoutableIp } from "../../base/cluster/ip-ranges.js";
 import { runIgnoringOperatorError } from "../../base/errors.js";
 import type { AddressFamily } from "../../observe/reachability.js";
-import { getPortListenStatus, type ListeningSocket } from "../../system/listening-sockets.js";
+import {
+  getPortListenStatus,
+  type ListeningSocket,
+} from "../../system/network/listening-sockets.js";
 import { listLocalIps } from "./ports.js";
 
 export function getAddressFamily(ip: string): AddressFamily {

@@ -1,13 +1,13 @@
 import { constants, type Dirent, openSync, readdirSync, readSync, statSync } from "node:fs";
 import { basename, dirname, isAbsolute, join } from "node:path";
 import { findClosestMatch } from "../../base/input/suggest.js";
-import { findPackageRoot } from "../../system/package-root.js";
-import { canAccess, getPathKind, trySyscall } from "../../system/paths.js";
 import {
   fileTooLargeError,
   maxProxyConfigBytes,
   withFileDescriptor,
-} from "../../system/read-text.js";
+} from "../../system/files/read-text.js";
+import { findPackageRoot } from "../../system/package-root.js";
+import { canAccess, getPathKind, trySyscall } from "../../system/paths.js";
 import { type FindingCollector, quotePath } from "../finding.js";
 
 export function resolvePathIn(directory: string, path: string): string {

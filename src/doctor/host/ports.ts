@@ -5,9 +5,9 @@ import {
   findSocketOwner,
   readListeningSockets,
   tryListen,
-} from "../../system/listening-sockets.js";
-import { readInterfaces } from "../../system/network-interfaces.js";
-import { nodePath } from "../../system/private-runtime.js";
+} from "../../system/network/listening-sockets.js";
+import { readInterfaces } from "../../system/network/network-interfaces.js";
+import { nodePath } from "../../system/subprocess/private-runtime.js";
 import { type Finding, FindingCollector, quotePath } from "../finding.js";
 
 export interface HostPort {

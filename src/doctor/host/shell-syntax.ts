@@ -4,7 +4,7 @@ import { shellQuoteIfNeeded } from "../../base/text/shell-words.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { runProgram } from "../../lb/drivers/shared/run-program.js";
 import { findInPath, trySyscall } from "../../system/paths.js";
-import { isProtectedPath } from "../../system/trust.js";
+import { isProtectedPath } from "../../system/processes/trust.js";
 import { escapeLeadingDash, type FindingCollector } from "../finding.js";
 import { parseShellErrorLine } from "./shell-errors.js";
 import { listExitLines } from "./shell-lines.js";

@@ -2,9 +2,12 @@ import { constants } from "node:fs";
 import { basename, dirname, extname } from "node:path";
 import { parseFirstShellCommand } from "../../base/text/shell-words.js";
 import { runProgram } from "../../lb/drivers/shared/run-program.js";
-import { getPortListenStatus, readListeningSockets } from "../../system/listening-sockets.js";
+import {
+  getPortListenStatus,
+  readListeningSockets,
+} from "../../system/network/listening-sockets.js";
 import { canAccess, getPathKind } from "../../system/paths.js";
-import { shellPath } from "../../system/private-runtime.js";
+import { shellPath } from "../../system/subprocess/private-runtime.js";
 import type { Finding } from "../finding.js";
 import { FindingCollector, quotePath } from "../finding.js";
 import { checkExecutable } from "../host/executable.js";

@@ -7,8 +7,8 @@ import {
   getPortListenStatus,
   type ListeningSocket,
   listProcessTreeListeners,
-} from "../../system/listening-sockets.js";
-import { tryConnect } from "../../system/probe.js";
+} from "../../system/network/listening-sockets.js";
+import { tryConnect } from "../../system/network/probe.js";
 import { isLoopbackHost } from "../cluster/loopback.js";
 import { getServiceIp, isServiceBehindNat, type ServiceMember } from "../cluster/nat.js";
 import type { Finding, RemediationStep } from "../finding.js";

@@ -5,7 +5,7 @@ import { hours, type Millis, seconds } from "../../base/units.js";
 import type { AgentDiagnosticInfo, ApplicationStatus } from "../../observe/agent-setup.js";
 import { classifyApplicationExit } from "../../supervise/application-exit.js";
 import { findCheckRemedy } from "../../supervise/check-remedy.js";
-import { listProcessTreeListeners } from "../../system/listening-sockets.js";
+import { listProcessTreeListeners } from "../../system/network/listening-sockets.js";
 import type { ServiceMember } from "../cluster/nat.js";
 import type { Finding } from "../finding.js";
 import { downgradeToWarning, FindingCollector } from "../finding.js";

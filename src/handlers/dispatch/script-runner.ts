@@ -7,7 +7,7 @@ import type { LogFields, StructuredLogger } from "../../base/log.js";
 import type { MetricsRecorder } from "../../base/metrics-recorder.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import type { QueryEvent } from "../../serf/events.js";
-import type { Environment } from "../../system/process-group.js";
+import type { Environment } from "../../system/processes/process-group.js";
 import { resolvesWithin, type TimeoutScheduler } from "../../system/timers.js";
 import type { HandlerJournal } from "../journal/handler-journal.js";
 import type { HandlerRunOrigin } from "../journal/run-record.js";

@@ -3,17 +3,17 @@ import { OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { isUnwritableError } from "../../base/system-errors.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
-import { BackgroundWriter, type WriteBatch } from "../../system/background-writer.js";
-import { type OutputFile, openOutputFile, writeAllBytes } from "../../system/output-file.js";
-import { findCorruptFileBackupPath } from "../../system/quarantine.js";
-import { readFileBytes } from "../../system/read-text.js";
-import { replaceFile } from "../../system/replace-file.js";
+import { findCorruptFileBackupPath } from "../../system/files/quarantine.js";
+import { readFileBytes } from "../../system/files/read-text.js";
+import { replaceFile } from "../../system/files/replace-file.js";
+import { stripBom } from "../../system/files/text-encoding.js";
+import { BackgroundWriter, type WriteBatch } from "../../system/output/background-writer.js";
+import { type OutputFile, openOutputFile, writeAllBytes } from "../../system/output/output-file.js";
 import {
   DiskErrorTracker,
   describeExpectedError,
   describeSystemError,
 } from "../../system/system-errors.js";
-import { stripBom } from "../../system/text-encoding.js";
 import { isNewerJournalFormat, type JournalLine, parseJournalLine } from "./journal-lines.js";
 
 /**

@@ -5,12 +5,12 @@ import { weakMemoize } from "../../base/collections.js";
 import { sortEntriesByKey } from "../../base/text/compare-strings.js";
 import type { Bytes } from "../../base/units.js";
 import type { SerfEvent } from "../../serf/events.js";
+import type { Environment } from "../../system/processes/process-group.js";
 import {
   baseListBytes,
   countOmittedLines,
   readLargeListLimit,
-} from "../../system/list-variable.js";
-import type { Environment } from "../../system/process-group.js";
+} from "../../system/subprocess/list-variable.js";
 import { encodeText } from "../../wire/text.js";
 
 /** Environment variables that hold the agent's secrets. Handlers never inherit them. */

@@ -2,7 +2,7 @@ import type { Socket } from "node:net";
 import { uptime } from "node:os";
 import { createDeferred } from "../../base/deferred.js";
 import { type Instant, type Millis, minutes, seconds } from "../../base/units.js";
-import { findClientProcess } from "../../system/client-process.js";
+import { findClientProcess } from "../../system/network/client-process.js";
 import {
   isStillRunning,
   listPids,
@@ -11,9 +11,9 @@ import {
   readProcessEntrySync,
   readProcessEnvironment,
   ticksPerSecond,
-} from "../../system/processes.js";
-import type { Subprocess } from "../../system/subprocess.js";
-import { isTypedCommand } from "../../system/typed-command.js";
+} from "../../system/processes/processes.js";
+import { isTypedCommand } from "../../system/processes/typed-command.js";
+import type { Subprocess } from "../../system/subprocess/subprocess.js";
 import type { HandlerEvent } from "./handler-input.js";
 
 /** A run of a script for `-handler-pool`. */

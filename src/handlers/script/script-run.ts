@@ -3,10 +3,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { BackgroundWork } from "../../base/cluster/pool-handlers.js";
 import { getErrorMessage } from "../../base/errors.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
-import { OutputTailBuffer } from "../../system/output-tail.js";
-import { shellPath } from "../../system/private-runtime.js";
-import type { Environment } from "../../system/process-group.js";
-import { Subprocess, type SubprocessOptions } from "../../system/subprocess.js";
+import type { Environment } from "../../system/processes/process-group.js";
+import { OutputTailBuffer } from "../../system/subprocess/output-tail.js";
+import { shellPath } from "../../system/subprocess/private-runtime.js";
+import { Subprocess, type SubprocessOptions } from "../../system/subprocess/subprocess.js";
 import { scheduleTimeout, type TimeoutScheduler } from "../../system/timers.js";
 import { watchBackgroundWork } from "./background-processes.js";
 

@@ -16,8 +16,8 @@ import {
 import { isObject } from "../../base/json/json-object.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import { formatTruncatedList } from "../../base/text/format-text.js";
-import { readRegularFile } from "../../system/read-text.js";
-import { isWorldWritable } from "../../system/trust.js";
+import { readRegularFile } from "../../system/files/read-text.js";
+import { isWorldWritable } from "../../system/processes/trust.js";
 import { toAbsolutePath } from "../../system/working-directory.js";
 import type { DesiredPool, DesiredServer, DesiredState } from "../model/desired-state.js";
 import {

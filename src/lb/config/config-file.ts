@@ -5,7 +5,7 @@ import { getJsonField, isObject } from "../../base/json/json-object.js";
 import { parseFirstJsonValue } from "../../base/json/json-value.js";
 import type { WarningCallback } from "../../base/json/trailing-data.js";
 import { pluralize } from "../../base/text/format-text.js";
-import { readTextFile } from "../../system/read-text.js";
+import { readTextFile } from "../../system/files/read-text.js";
 import { toAbsolutePath } from "../../system/working-directory.js";
 import { generationBlock, routesBlock, servicesBlock } from "../model/block-names.js";
 import type { BalancerConfig, LbConfig, PoolConfig, ProxyConfig, ProxyKind } from "./config.js";

@@ -1,6 +1,6 @@
 import { catchOperatorError, type OperatorError } from "../../base/errors.js";
 import { quoteValue } from "../../base/input/input-mistakes.js";
-import { readRegularFile } from "../../system/read-text.js";
+import { readRegularFile } from "../../system/files/read-text.js";
 import type { BalancerConfig } from "./config.js";
 
 /** Maximum number of mistyped markers that are reported for one file. */

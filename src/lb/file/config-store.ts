@@ -8,9 +8,9 @@ import {
   decodeFileLossless,
   encodeFileText,
   type FileEncoding,
-} from "../../system/text-encoding.js";
-import { overwrite, requiresInPlaceWrite } from "../../system/write-in-place.js";
-import { withWriteSlot } from "../../system/write-slots.js";
+} from "../../system/files/text-encoding.js";
+import { overwrite, requiresInPlaceWrite } from "../../system/files/write-in-place.js";
+import { withWriteSlot } from "../../system/files/write-slots.js";
 import { BackupRing } from "./backup-ring.js";
 import {
   type FileSystemOps,

@@ -9,8 +9,8 @@ import {
   ignoreMissingFile,
   isUnwritableError,
 } from "../../base/system-errors.js";
-import { decodeFileLossless } from "../../system/text-encoding.js";
-import { withWriteSlot } from "../../system/write-slots.js";
+import { decodeFileLossless } from "../../system/files/text-encoding.js";
+import { withWriteSlot } from "../../system/files/write-slots.js";
 
 /**
  * The file system operations that the load balancer uses, injectable so that tests can make each

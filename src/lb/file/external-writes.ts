@@ -2,7 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { OperatorError } from "../../base/errors.js";
 import { ignoreMissingFile } from "../../base/system-errors.js";
 import { type Millis, seconds } from "../../base/units.js";
-import { findFileWriter } from "../../system/file-writers.js";
+import { findFileWriter } from "../../system/processes/file-writers.js";
 import { nodeFileSystem, readFileIfExists } from "./disk.js";
 
 /**

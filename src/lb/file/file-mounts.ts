@@ -3,7 +3,7 @@
 import { realpath } from "node:fs/promises";
 import { dirname, join, relative } from "node:path";
 import { OperatorError } from "../../base/errors.js";
-import { readProcFile } from "../../system/processes.js";
+import { readProcFile } from "../../system/processes/processes.js";
 
 /** A line of /proc/PID/mountinfo (see proc(5)). */
 interface Mount {

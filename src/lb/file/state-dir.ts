@@ -12,11 +12,11 @@ import {
   isUnwritableError,
 } from "../../base/system-errors.js";
 import type { Instant, Millis } from "../../base/units.js";
+import { withWriteSlot } from "../../system/files/write-slots.js";
 import { canAccess } from "../../system/paths.js";
-import { isPidRunning } from "../../system/process-group.js";
-import { readProcessIdentity } from "../../system/processes.js";
+import { isPidRunning } from "../../system/processes/process-group.js";
+import { readProcessIdentity } from "../../system/processes/processes.js";
 import { describeSystemError } from "../../system/system-errors.js";
-import { withWriteSlot } from "../../system/write-slots.js";
 import type { StateStore } from "../model/state-store.js";
 import { computeShortHash } from "../model/text-hash.js";
 import {

@@ -2,8 +2,8 @@ import { appendFile, rename, stat } from "node:fs/promises";
 import { getErrorMessage } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import type { Millis } from "../../base/units.js";
-import { BackgroundWriter, type WriteBatch } from "../../system/background-writer.js";
-import { withWriteSlot } from "../../system/write-slots.js";
+import { withWriteSlot } from "../../system/files/write-slots.js";
+import { BackgroundWriter, type WriteBatch } from "../../system/output/background-writer.js";
 import type { ReconcileSummary } from "./status.js";
 
 /** Size at which the log is rotated to `audit.jsonl.1`. Only one rotated file is kept. */

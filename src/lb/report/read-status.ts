@@ -2,7 +2,7 @@ import { join } from "node:path";
 import { OperatorError, withErrorPrefix } from "../../base/errors.js";
 import { tryParseJson } from "../../base/json/json-object.js";
 import { formatDuration } from "../../base/time/duration.js";
-import { readRegularFile } from "../../system/read-text.js";
+import { readRegularFile } from "../../system/files/read-text.js";
 import { classifyServer, judgeService } from "../model/service-health.js";
 import { judgeServer, type MemberVerdict } from "../model/verdict.js";
 import { explainService } from "./service-cause.js";

@@ -2,7 +2,7 @@ import { writeFile } from "node:fs/promises";
 import { CoalescedTask } from "../../base/coalesced-task.js";
 import { getErrorMessage } from "../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
-import { withWriteSlot } from "../../system/write-slots.js";
+import { withWriteSlot } from "../../system/files/write-slots.js";
 import { nodeFileSystem, renameIntoPlace } from "../file/disk.js";
 import type { LoadBalancerDeps } from "../host.js";
 import type { LbStatus } from "./status.js";

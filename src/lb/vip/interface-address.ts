@@ -8,7 +8,7 @@ import {
 import { OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
-import { readInterfaces, tryReadInterfaces } from "../../system/network-interfaces.js";
+import { readInterfaces, tryReadInterfaces } from "../../system/network/network-interfaces.js";
 import { stripPrefixLength, type VirtualIpConfig } from "../config/config.js";
 import { type ProgramResult, runProgram } from "../drivers/shared/run-program.js";
 

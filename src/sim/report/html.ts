@@ -1,7 +1,7 @@
 import { accessSync, constants, readFileSync, statSync } from "node:fs";
 import { dirname } from "node:path";
 import { getErrorMessage, OperatorError } from "../../base/errors.js";
-import { writeAndRenameSync } from "../../system/write-and-rename.js";
+import { writeAndRenameSync } from "../../system/files/write-and-rename.js";
 import type { DetectionSummary } from "../engine/scenario/summary.js";
 import type { ClusterSizeResult } from "./job.js";
 import { buildPlots, type Plot } from "./plots.js";

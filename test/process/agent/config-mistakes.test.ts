@@ -11,7 +11,7 @@ import { formatAddress, parseIp } from "../../../src/base/cluster/address.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import { runCommandLine } from "../../../src/cli/main.js";
 import { renderMembersTemplate } from "../../../src/cli/members/formats.js";
-import { readTextAnyEncoding } from "../../../src/system/read-text.js";
+import { readTextAnyEncoding } from "../../../src/system/files/read-text.js";
 import { agentTest, waitForOutput } from "../../support/agent/agent-fixture.js";
 import { FakeTerminal } from "../../support/cli/fake-terminal.js";
 import { tempDir } from "../../support/temp-dir.js";

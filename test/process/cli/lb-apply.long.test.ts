@@ -6,7 +6,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { runCommandLine } from "../../../src/cli/main.js";
 import { StateDir } from "../../../src/lb/file/state-dir.js";
 import { computeShortHash } from "../../../src/lb/model/text-hash.js";
-import { readProcessIdentity } from "../../../src/system/processes.js";
+import { readProcessIdentity } from "../../../src/system/processes/processes.js";
 import { FakeTerminal } from "../../support/cli/fake-terminal.js";
 import type { CommandResult } from "../../support/cli/run-command.js";
 import { gossipdBin } from "../../support/harness/agent-process.js";

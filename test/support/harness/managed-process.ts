@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { createInterface } from "node:readline";
 import { OperatorError } from "../../../src/base/errors.js";
 import type { Millis } from "../../../src/base/units.js";
-import { type Environment, signalGroup } from "../../../src/system/process-group.js";
+import { type Environment, signalGroup } from "../../../src/system/processes/process-group.js";
 import { readChildPids } from "./child-pids.js";
 import { defaultWaitTimeout, pollUntil, withDeadline } from "./waiting.js";
 

@@ -1,6 +1,6 @@
 import type { SnapshotFileSystem } from "../../../src/agent/disk/snapshot-disk.js";
 import type { Bytes } from "../../../src/base/units.js";
-import type { OutputFile } from "../../../src/system/output-file.js";
+import type { OutputFile } from "../../../src/system/output/output-file.js";
 
 /** Creates an error with a system error code. */
 function systemError(code: string): Error {

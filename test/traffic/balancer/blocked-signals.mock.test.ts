@@ -9,8 +9,8 @@ import { makeServer, NginxDriverHarness } from "../nginx/driver-harness.js";
 
 const blockingPids = vi.hoisted(() => new Set<number>());
 
-vi.mock("../../../src/system/processes.js", async (original) => {
-  const actual = await original<typeof import("../../../src/system/processes.js")>();
+vi.mock("../../../src/system/processes/processes.js", async (original) => {
+  const actual = await original<typeof import("../../../src/system/processes/processes.js")>();
   const readProcStatusBitmask: typeof actual.readProcStatusBitmask = (pid, field) =>
     field === "SigBlk" && blockingPids.has(pid) ? -1n : actual.readProcStatusBitmask(pid, field);
   return { ...actual, readProcStatusBitmask };

@@ -1,7 +1,7 @@
 import { existsSync, mkdirSync, renameSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { findHaproxyLaunchInfo } from "../../../src/lb/drivers/haproxy/process/launch-discovery.js";
-import { tryConnect } from "../../../src/system/probe.js";
+import { tryConnect } from "../../../src/system/network/probe.js";
 import { eventually } from "../../support/harness/waiting.js";
 import { missingNamespaces, missingPrograms } from "../../support/system/programs.js";
 import { InProcessBalancer } from "../harness/in-process-balancer.js";

@@ -17,8 +17,11 @@ import {
   findProxy,
   inspectProcess,
 } from "../../../src/lb/drivers/shared/process-locator.js";
-import { tryConnect } from "../../../src/system/probe.js";
-import { listChildProcesses, readProcessEntrySync } from "../../../src/system/processes.js";
+import { tryConnect } from "../../../src/system/network/probe.js";
+import {
+  listChildProcesses,
+  readProcessEntrySync,
+} from "../../../src/system/processes/processes.js";
 import { Agent, runCli } from "../../support/agent/agents.js";
 import { eventually } from "../../support/harness/waiting.js";
 import { findProgram, missingNamespaces, missingPrograms } from "../../support/system/programs.js";

@@ -9,9 +9,9 @@ import { GenericOldWorkers } from "../../../src/lb/drivers/command/old-workers.j
 import { toLiveServer } from "../../../src/lb/drivers/shared/loaded-servers.js";
 import { defersSignal } from "../../../src/lb/drivers/shared/master-signals.js";
 import type { LiveServer } from "../../../src/lb/model/live-state.js";
-import { hasListeningSocket } from "../../../src/system/listening-sockets.js";
-import { listChildProcesses } from "../../../src/system/processes.js";
-import { listTcpConnections } from "../../../src/system/tcp-connections.js";
+import { hasListeningSocket } from "../../../src/system/network/listening-sockets.js";
+import { listTcpConnections } from "../../../src/system/network/tcp-connections.js";
+import { listChildProcesses } from "../../../src/system/processes/processes.js";
 import { freshIp } from "../../support/harness/loopback.js";
 import { ManagedProcess } from "../../support/harness/managed-process.js";
 import { eventually } from "../../support/harness/waiting.js";

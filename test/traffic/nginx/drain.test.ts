@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { findNginxProcesses } from "../../../src/lb/drivers/nginx/processes.js";
 import type { LiveServer } from "../../../src/lb/model/live-state.js";
-import { listTcpConnections } from "../../../src/system/tcp-connections.js";
+import { listTcpConnections } from "../../../src/system/network/tcp-connections.js";
 import { freshIp } from "../../support/harness/loopback.js";
 import { timeUntil } from "../../support/harness/waiting.js";
 import { createOrigin } from "../../support/lb/origin.js";

@@ -6,7 +6,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { decodeLbConfig } from "../../../src/lb/config/config-file.js";
 import { NginxDriver } from "../../../src/lb/drivers/nginx/nginx.js";
 import { findNginxProcesses } from "../../../src/lb/drivers/nginx/processes.js";
-import { readProcessEntry } from "../../../src/system/processes.js";
+import { readProcessEntry } from "../../../src/system/processes/processes.js";
 import { findFreePort, freshIp } from "../../support/harness/loopback.js";
 import { timeUntil } from "../../support/harness/waiting.js";
 import { createMemoryStore } from "../../support/lb/samples.js";

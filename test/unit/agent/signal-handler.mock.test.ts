@@ -1,10 +1,10 @@
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { SignalHandler } from "../../../src/agent/signal-handler.js";
-import { exitAfterFlush } from "../../../src/system/process-exit.js";
-import { isInTerminalForeground } from "../../../src/system/processes.js";
+import { exitAfterFlush } from "../../../src/system/output/process-exit.js";
+import { isInTerminalForeground } from "../../../src/system/processes/processes.js";
 
-vi.mock("../../../src/system/process-exit.js", () => ({ exitAfterFlush: vi.fn() }));
-vi.mock("../../../src/system/processes.js", () => ({ isInTerminalForeground: vi.fn() }));
+vi.mock("../../../src/system/output/process-exit.js", () => ({ exitAfterFlush: vi.fn() }));
+vi.mock("../../../src/system/processes/processes.js", () => ({ isInTerminalForeground: vi.fn() }));
 
 beforeEach(() => {
   vi.useFakeTimers({ toFake: ["performance"] });

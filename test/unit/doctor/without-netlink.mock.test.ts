@@ -6,14 +6,14 @@ import { ApplicationProblemCache } from "../../../src/doctor/peer-client.js";
 import { createMember } from "../../support/members.js";
 import { formatProblems } from "./helpers.js";
 
-vi.mock("../../../src/system/network-interfaces.js", () => ({
+vi.mock("../../../src/system/network/network-interfaces.js", () => ({
   readInterfaces() {
     throw new OperatorError("AF_NETLINK sockets are not permitted");
   },
 }));
 
 // A remote host that refuses connections cannot be set up without privileges.
-vi.mock("../../../src/system/probe.js", () => ({
+vi.mock("../../../src/system/network/probe.js", () => ({
   probeSocket: () => Promise.reject(Object.assign(new Error("refused"), { code: "ECONNREFUSED" })),
 }));
 

@@ -1,6 +1,6 @@
 import { createHandlerNamer } from "../../../observe/handler-names.js";
 import type { HandlerStatus } from "../../../observe/handler-run.js";
-import { countOpenFiles } from "../../../system/processes.js";
+import { countOpenFiles } from "../../../system/processes/processes.js";
 import { packageVersion } from "../../config/package-version.js";
 import {
   createMetricFamiliesFromFields,

@@ -8,7 +8,7 @@ import {
 } from "../../../base/cluster/address.js";
 import { isRoutableIp } from "../../../base/cluster/ip-ranges.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../../base/units.js";
-import { tryConnect } from "../../../system/probe.js";
+import { tryConnect } from "../../../system/network/probe.js";
 import { raceTimeout } from "../../../system/timers.js";
 import { resolveJoinTargets } from "../seeds/join-targets.js";
 import { defaultGossipPort } from "../sockets/addresses.js";

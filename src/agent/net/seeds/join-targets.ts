@@ -15,7 +15,10 @@ import {
 } from "../../../base/errors.js";
 import type { StructuredLogger } from "../../../base/log.js";
 import { explainJoinFailure, type JoinResult } from "../../../swim/join.js";
-import { filterListenersByIp, readListeningSockets } from "../../../system/listening-sockets.js";
+import {
+  filterListenersByIp,
+  readListeningSockets,
+} from "../../../system/network/listening-sockets.js";
 import { defaultGossipPort, parseHostIp, splitHostPort } from "../sockets/addresses.js";
 import { lookupHost, lookupSrv } from "../sockets/lookup.js";
 

@@ -15,7 +15,7 @@ import { type Bytes, type Millis, seconds } from "../../../base/units.js";
 import { emptyQuestionSection, readDnsHeader, readDnsMessage } from "../../../dns/read-message.js";
 import type { DnsRecord } from "../../../dns/records.js";
 import { encodeQuestionSection, writeDnsMessage } from "../../../dns/write-message.js";
-import { readInterfaces, tryReadInterfaces } from "../../../system/network-interfaces.js";
+import { readInterfaces, tryReadInterfaces } from "../../../system/network/network-interfaces.js";
 import { describeSystemError } from "../../../system/system-errors.js";
 import type { PeerDiscoveryFunction } from "./join-targets.js";
 import {

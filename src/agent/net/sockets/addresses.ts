@@ -11,7 +11,7 @@ import { isUnspecifiedIp } from "../../../base/cluster/ip-ranges.js";
 import { OperatorError, withErrorPrefix, withErrorPrefixAsync } from "../../../base/errors.js";
 import type { Bytes } from "../../../base/units.js";
 import type { HttpAddress } from "../../../http/server.js";
-import { parsePortOrService } from "../../../system/port-number.js";
+import { parsePortOrService } from "../../../system/network/port-number.js";
 import { chooseAdvertiseIp, getInterfaceAddresses, getInterfaceBindIp } from "./interfaces.js";
 import { keepProcessAliveUntil, lookupPreferIpv4 } from "./lookup.js";
 

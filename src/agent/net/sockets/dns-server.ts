@@ -12,7 +12,7 @@ import {
   type DnsZone,
   handleDnsQuery,
 } from "../../../dns/responder.js";
-import { ConnectionLimiter } from "../../../system/connection-limiter.js";
+import { ConnectionLimiter } from "../../../system/network/connection-limiter.js";
 import { describeSystemError } from "../../../system/system-errors.js";
 import type { TimeoutScheduler } from "../../../system/timers.js";
 import { IpStringCache } from "./ip-string-cache.js";

@@ -8,8 +8,8 @@ import {
 } from "../../../base/cluster/ip-ranges.js";
 import { OperatorError } from "../../../base/errors.js";
 import type { Bytes } from "../../../base/units.js";
-import { readInterfaces, tryReadInterfaces } from "../../../system/network-interfaces.js";
-import { readProcFileSync } from "../../../system/processes.js";
+import { readInterfaces, tryReadInterfaces } from "../../../system/network/network-interfaces.js";
+import { readProcFileSync } from "../../../system/processes/processes.js";
 
 /** An address of this host, with its prefix length. */
 export interface HostSubnet extends IpRange {

@@ -9,8 +9,12 @@ import { createDeferred } from "../../../base/deferred.js";
 import { getErrorMessage, OperatorError } from "../../../base/errors.js";
 import { getErrnoCode } from "../../../base/system-errors.js";
 import { type Bytes, type Millis, maxTimerDelay } from "../../../base/units.js";
-import { getNodeCommand, hideSystemPreload, nodePath } from "../../../system/private-runtime.js";
-import { readTextAnyEncoding } from "../../../system/read-text.js";
+import { readTextAnyEncoding } from "../../../system/files/read-text.js";
+import {
+  getNodeCommand,
+  hideSystemPreload,
+  nodePath,
+} from "../../../system/subprocess/private-runtime.js";
 import { expandSearchDomains } from "./search-domains.js";
 
 /**

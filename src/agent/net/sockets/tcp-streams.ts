@@ -7,7 +7,7 @@ import type { StructuredLogger } from "../../../base/log.js";
 import { classifyListenError, getErrnoCode } from "../../../base/system-errors.js";
 import type { Bytes } from "../../../base/units.js";
 import type { StreamId } from "../../../swim/host.js";
-import { ConnectionLimiter } from "../../../system/connection-limiter.js";
+import { ConnectionLimiter } from "../../../system/network/connection-limiter.js";
 import { describeSystemError } from "../../../system/system-errors.js";
 import type { ConnectionLimits } from "./connection-limits.js";
 import { IpStringCache } from "./ip-string-cache.js";

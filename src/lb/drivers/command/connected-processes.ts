@@ -2,15 +2,19 @@ import { basename } from "node:path";
 import { setLruEntry } from "../../../base/collections.js";
 import { OperatorError } from "../../../base/errors.js";
 import type { Instant } from "../../../base/units.js";
-import { hasListeningSocket } from "../../../system/listening-sockets.js";
-import { listProcesses, readProcessArgs, readProcessEntry } from "../../../system/processes.js";
-import { describeSocketHolder, type SocketHolder } from "../../../system/socket-holder.js";
-import { readSocketInodes, type SocketTableRow } from "../../../system/socket-table.js";
+import { hasListeningSocket } from "../../../system/network/listening-sockets.js";
+import { describeSocketHolder, type SocketHolder } from "../../../system/network/socket-holder.js";
+import { readSocketInodes, type SocketTableRow } from "../../../system/network/socket-table.js";
 import {
   filterConnectionsTo,
   listNamespaceConnections,
   listTcpConnections,
-} from "../../../system/tcp-connections.js";
+} from "../../../system/network/tcp-connections.js";
+import {
+  listProcesses,
+  readProcessArgs,
+  readProcessEntry,
+} from "../../../system/processes/processes.js";
 import type { GenericProxyConfig } from "../../config/config.js";
 import type { OldWorker, WorkerServer } from "../shared/old-worker.js";
 import { destroyTcpConnections } from "../shared/socket-control.js";

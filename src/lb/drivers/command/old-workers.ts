@@ -2,7 +2,7 @@ import { groupBy } from "../../../base/collections.js";
 import { ignoreOperatorError } from "../../../base/errors.js";
 import { TokenBucket } from "../../../base/time/token-bucket.js";
 import { type Instant, type Millis, seconds } from "../../../base/units.js";
-import { isKnownProxy, isStillRunning, listPids } from "../../../system/processes.js";
+import { isKnownProxy, isStillRunning, listPids } from "../../../system/processes/processes.js";
 import type {
   BalancerConfig,
   GenericProxyConfig,

@@ -1,4 +1,8 @@
-import { listPids, type ProcessEntry, readProcessEntries } from "../../../system/processes.js";
+import {
+  listPids,
+  type ProcessEntry,
+  readProcessEntries,
+} from "../../../system/processes/processes.js";
 
 /**
  * Lists the processes repeatedly after a change, and reads those that predate the change only once.

@@ -1,5 +1,5 @@
 import type { StructuredLogger } from "../../../base/log.js";
-import { isKnownProxy, listProcesses } from "../../../system/processes.js";
+import { isKnownProxy, listProcesses } from "../../../system/processes/processes.js";
 import type { ProcessFilter } from "./connected-processes.js";
 import { createLocalProbe, filterAsync } from "./reload-evidence.js";
 

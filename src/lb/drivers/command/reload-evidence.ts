@@ -7,9 +7,12 @@
 //
 // The sockets of another user's process are hidden, so its name then has to be that of a known proxy.
 import { groupBy, weakMemoize } from "../../../base/collections.js";
-import { hasListeningSocket, readListeningSockets } from "../../../system/listening-sockets.js";
-import { sharesNetwork } from "../../../system/namespaces.js";
-import { isKnownProxy, type ProcessEntry } from "../../../system/processes.js";
+import {
+  hasListeningSocket,
+  readListeningSockets,
+} from "../../../system/network/listening-sockets.js";
+import { sharesNetwork } from "../../../system/processes/namespaces.js";
+import { isKnownProxy, type ProcessEntry } from "../../../system/processes/processes.js";
 import { defersSignal } from "../shared/master-signals.js";
 
 export type Process = Pick<ProcessEntry, "id" | "name" | "pid" | "ppid">;

@@ -12,7 +12,7 @@ import {
 } from "../../../base/cluster/pool-handlers.js";
 import { weakMemoize } from "../../../base/collections.js";
 import * as json from "../../../base/json/json-schema.js";
-import { countOmittedLines, readLargeListLimit } from "../../../system/list-variable.js";
+import { countOmittedLines, readLargeListLimit } from "../../../system/subprocess/list-variable.js";
 import {
   type BalancerConfig,
   getHealthCheck,

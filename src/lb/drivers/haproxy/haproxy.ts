@@ -5,7 +5,7 @@ import {
   runIgnoringOperatorError,
 } from "../../../base/errors.js";
 import type { Instant, Millis } from "../../../base/units.js";
-import { listProcessTreeListeners } from "../../../system/listening-sockets.js";
+import { listProcessTreeListeners } from "../../../system/network/listening-sockets.js";
 import { raceTimeout } from "../../../system/timers.js";
 import type { BalancerConfig, HaproxyConfig } from "../../config/config.js";
 import { findPoolConfig } from "../../config/service-pools.js";

@@ -1,6 +1,6 @@
 import { OperatorError } from "../../../base/errors.js";
 import type { Millis } from "../../../base/units.js";
-import type { Credentials } from "../../../system/trust.js";
+import type { Credentials } from "../../../system/processes/trust.js";
 import { runProgram } from "../shared/run-program.js";
 
 /** The compile-time default paths of an nginx binary. A relative path starts at the prefix. */

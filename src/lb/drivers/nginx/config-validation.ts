@@ -1,7 +1,7 @@
 import { chmod, mkdir, readdir, readFile, symlink } from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
 import { OperatorError } from "../../../base/errors.js";
-import { withWriteSlot } from "../../../system/write-slots.js";
+import { withWriteSlot } from "../../../system/files/write-slots.js";
 import { nodeFileSystem, resolveSymlinks, toFileSystemError } from "../../file/disk.js";
 import { describeValidatorContext } from "../shared/process-locator.js";
 import { runProgram } from "../shared/run-program.js";

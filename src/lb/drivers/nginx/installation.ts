@@ -2,8 +2,8 @@ import { dirname, relative, resolve } from "node:path";
 import { ignoreOperatorError, OperatorError } from "../../../base/errors.js";
 import { ignoreMissingFile } from "../../../base/system-errors.js";
 import type { Instant } from "../../../base/units.js";
-import type { ProcessEntry } from "../../../system/processes.js";
-import { findUntrustedOwner, isProtectedPath } from "../../../system/trust.js";
+import type { ProcessEntry } from "../../../system/processes/processes.js";
+import { findUntrustedOwner, isProtectedPath } from "../../../system/processes/trust.js";
 import { getWorkingDirectory } from "../../../system/working-directory.js";
 import { CachedFile, nodeFileSystem, resolveSymlinks, toFileSystemError } from "../../file/disk.js";
 import {

@@ -1,8 +1,8 @@
 import { isAbsolute, resolve } from "node:path";
 import { ignoreOperatorError } from "../../../base/errors.js";
 import type { Millis } from "../../../base/units.js";
-import { seesSameFile } from "../../../system/namespaces.js";
 import { getPathKind } from "../../../system/paths.js";
+import { seesSameFile } from "../../../system/processes/namespaces.js";
 import type { NginxConfig } from "../../config/config.js";
 import { nodeFileSystem, resolveSymlinks } from "../../file/disk.js";
 import {

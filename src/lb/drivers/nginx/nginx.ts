@@ -2,7 +2,7 @@ import { stat } from "node:fs/promises";
 import { asOperatorErrorOrRethrow } from "../../../base/errors.js";
 import type { StructuredLogger } from "../../../base/log.js";
 import type { Instant, Millis } from "../../../base/units.js";
-import { isStillRunning, readProcessStartTime } from "../../../system/processes.js";
+import { isStillRunning, readProcessStartTime } from "../../../system/processes/processes.js";
 import type { BalancerConfig, NginxConfig } from "../../config/config.js";
 import { CachedFile } from "../../file/disk.js";
 import { rejectStaleMount } from "../../file/file-mounts.js";

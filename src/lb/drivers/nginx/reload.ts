@@ -5,7 +5,7 @@ import { redactUrl } from "../../../base/cluster/address.js";
 import { OperatorError } from "../../../base/errors.js";
 import { formatDuration } from "../../../base/time/duration.js";
 import type { Millis } from "../../../base/units.js";
-import { probeUrl } from "../../../system/probe.js";
+import { probeUrl } from "../../../system/network/probe.js";
 import { quoteUntrusted, sanitizeLine } from "../../model/validation.js";
 import { ConfigRejectedError } from "../proxy-driver.js";
 import { defersSignal } from "../shared/master-signals.js";

@@ -1,5 +1,5 @@
 import { lenientArray, object, onlyTrue, string } from "../../../base/json/json-schema.js";
-import { isStillRunning } from "../../../system/processes.js";
+import { isStillRunning } from "../../../system/processes/processes.js";
 import { getPoolAddressKey, type LiveServer } from "../../model/live-state.js";
 import type { StateStore } from "../../model/state-store.js";
 import { storedServers } from "../shared/loaded-servers.js";

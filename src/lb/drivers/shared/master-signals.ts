@@ -6,7 +6,7 @@
 import { constants } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Instant, type Millis, seconds } from "../../../base/units.js";
-import { readProcStatusBitmask } from "../../../system/processes.js";
+import { readProcStatusBitmask } from "../../../system/processes/processes.js";
 import type { BalancerConfig } from "../../config/config.js";
 import type { ProxyDriverDeps } from "../proxy-driver.js";
 

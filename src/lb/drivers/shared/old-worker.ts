@@ -9,9 +9,13 @@
 import { formatHostPort } from "../../../base/cluster/address.js";
 import { ignoreOperatorError } from "../../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../../base/units.js";
+import type { SocketHolder } from "../../../system/network/socket-holder.js";
 import { trySyscall } from "../../../system/paths.js";
-import { isKnownProxy, isStillRunning, type ProcessEntry } from "../../../system/processes.js";
-import type { SocketHolder } from "../../../system/socket-holder.js";
+import {
+  isKnownProxy,
+  isStillRunning,
+  type ProcessEntry,
+} from "../../../system/processes/processes.js";
 import type { LiveServer } from "../../model/live-state.js";
 import type { CloseResult } from "../proxy-driver.js";
 import { waitUntilIdle } from "./master-signals.js";

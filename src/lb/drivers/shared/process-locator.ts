@@ -1,5 +1,5 @@
 // Finds the process of a proxy, for both drivers and for doctor, and decides what may be taken from
-// it (see system/trust.ts). Any user can start a process with a proxy's name and arguments, and the
+// it (see system/processes/trust.ts). Any user can start a process with a proxy's name and arguments, and the
 // executable, environment, arguments and working directory of a process can each make a validator
 // load code. There are therefore three kinds of process:
 //
@@ -16,6 +16,7 @@ import { basename, dirname, join } from "node:path";
 import { OperatorError } from "../../../base/errors.js";
 import { type BackoffRange, computeBackoff } from "../../../base/time/backoff.js";
 import { type Instant, minutes, seconds } from "../../../base/units.js";
+import { findInPath } from "../../../system/paths.js";
 import {
   isSameFile,
   readInnerPid,
@@ -23,8 +24,7 @@ import {
   seesEqualFile,
   seesSameFile,
   sharesRootDirectory,
-} from "../../../system/namespaces.js";
-import { findInPath } from "../../../system/paths.js";
+} from "../../../system/processes/namespaces.js";
 import {
   isStillRunning,
   listProcesses,
@@ -33,14 +33,14 @@ import {
   readProcessEntry,
   readProcessLink,
   readProcStatusNumbers,
-} from "../../../system/processes.js";
+} from "../../../system/processes/processes.js";
 import {
   type Credentials,
   canSwitchUser,
   isProtectedPath,
   isTrustedUser,
   isWorldWritable,
-} from "../../../system/trust.js";
+} from "../../../system/processes/trust.js";
 import { toFileSystemError } from "../../file/disk.js";
 import { listFileMounts } from "../../file/file-mounts.js";
 import { buildSearchPath } from "./run-program.js";

@@ -3,13 +3,13 @@ import { formatSystemError, getErrnoCode } from "../../../base/system-errors.js"
 import { pluralize } from "../../../base/text/format-text.js";
 import { formatDuration } from "../../../base/time/duration.js";
 import type { Bytes, Millis } from "../../../base/units.js";
-import { OutputTailBuffer } from "../../../system/output-tail.js";
 import { defaultSearchPath, findInPath } from "../../../system/paths.js";
-import { getNodeCommand } from "../../../system/private-runtime.js";
-import type { Environment } from "../../../system/process-group.js";
-import { Subprocess, type SubprocessExit } from "../../../system/subprocess.js";
+import type { Environment } from "../../../system/processes/process-group.js";
+import type { Credentials } from "../../../system/processes/trust.js";
+import { OutputTailBuffer } from "../../../system/subprocess/output-tail.js";
+import { getNodeCommand } from "../../../system/subprocess/private-runtime.js";
+import { Subprocess, type SubprocessExit } from "../../../system/subprocess/subprocess.js";
 import { raceTimeout } from "../../../system/timers.js";
-import type { Credentials } from "../../../system/trust.js";
 import { omitDeletedDirectory } from "../../../system/working-directory.js";
 import { sanitizeLine } from "../../model/validation.js";
 

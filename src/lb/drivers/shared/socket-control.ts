@@ -2,8 +2,8 @@
 // reaches the network namespace of this process.
 import { formatHostPort } from "../../../base/cluster/address.js";
 import { type Millis, seconds } from "../../../base/units.js";
-import type { SocketTableRow } from "../../../system/socket-table.js";
-import { listNamespaceConnections } from "../../../system/tcp-connections.js";
+import type { SocketTableRow } from "../../../system/network/socket-table.js";
+import { listNamespaceConnections } from "../../../system/network/tcp-connections.js";
 import { runProgram } from "./run-program.js";
 
 /** The time since a connection last carried data in each direction, or undefined if it never has. */

@@ -7,12 +7,12 @@
 import { groupBy } from "../../../base/collections.js";
 import { OperatorError } from "../../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../../base/units.js";
-import { isStillRunning, type ProcessEntry } from "../../../system/processes.js";
 import {
   filterConnectionsTo,
   listTcpConnections,
   type TcpConnection,
-} from "../../../system/tcp-connections.js";
+} from "../../../system/network/tcp-connections.js";
+import { isStillRunning, type ProcessEntry } from "../../../system/processes/processes.js";
 import type { OldWorker, WorkerActivity } from "./old-worker.js";
 import { destroyTcpConnections, readTcpTraffic, type TcpTraffic } from "./socket-control.js";
 

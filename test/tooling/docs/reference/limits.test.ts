@@ -31,9 +31,9 @@ test.for<[label: string, file: string, constant: string]>([
   ["Regular expression in a query filter", "serf/queries/pattern-cache", "maxExpressionLength"],
   ["Regular expression in a member filter", "agent/member/member-list", "maxPatternLength"],
   ["Queued keyring operations", "serf/key-manager", "maxQueuedOperations"],
-  ["Configuration, keyring, tags or `-lb` file", "system/read-text", "defaultMaxBytes"],
+  ["Configuration, keyring, tags or `-lb` file", "system/files/read-text", "defaultMaxBytes"],
   ["Snapshot", "agent/disk/snapshot-recovery", "maxSnapshotBytes"],
-  ["Quarantined copies of one file", "system/quarantine", "maxQuarantinedFiles"],
+  ["Quarantined copies of one file", "system/files/quarantine", "maxQuarantinedFiles"],
   ["Handler journal", "handlers/journal/handler-journal", "maxRuns"],
   ["Snapshot or journal lines waiting for the disk", "agent/disk/snapshot-file", "maxPendingBytes"],
   [
@@ -43,7 +43,7 @@ test.for<[label: string, file: string, constant: string]>([
   ],
   ["Changes waiting for the tags file", "agent/member/local-tags", "maxQueuedUpdates"],
   ["Changes waiting for the keyring file", "serf/queries/key-query-handler", "maxQueuedKeyChanges"],
-  ["Log output waiting for a slow disk", "system/log-file", "maxQueuedLogBytes"],
+  ["Log output waiting for a slow disk", "system/output/log-file", "maxQueuedLogBytes"],
   ["Balancers per agent", "lb/config/config-keys", "maxBalancers"],
   ["Pools per balancer", "lb/config/config-keys", "maxPools"],
   ["Servers per pool", "lb/config/config-keys", "serverLimit"],
@@ -53,9 +53,9 @@ test.for<[label: string, file: string, constant: string]>([
     "cli/balancer-wait-condition",
     "maxCheckedMembers",
   ],
-  ["`SERF_POOL_SERVERS`", "system/list-variable", "maxListBytes"],
-  ["`SERF_POOL_SERVERS`", "system/list-variable", "baseListBytes"],
-  ["`SERF_MEMBER_PORTS`", "system/list-variable", "baseListBytes"],
+  ["`SERF_POOL_SERVERS`", "system/subprocess/list-variable", "maxListBytes"],
+  ["`SERF_POOL_SERVERS`", "system/subprocess/list-variable", "baseListBytes"],
+  ["`SERF_MEMBER_PORTS`", "system/subprocess/list-variable", "baseListBytes"],
   ["Proxy configuration file", "lb/file/disk", "maxFileBytes"],
   ["Template", "lb/blocks/template", "parseLimit"],
   ["Template", "lb/blocks/template", "maxTags"],
@@ -96,7 +96,7 @@ test.for<[label: string, file: string, constant: string]>([
   ["Concurrent handler runs", "handlers/dispatch/schedule/scheduler", "maxConcurrentRuns"],
   ["Captured handler output", "handlers/script/script-run", "maxOutputBytes"],
   ["Readiness checks of an application", "supervise/checks", "maxChecks"],
-  ["Log output waiting for a slow reader", "system/non-blocking-writer", "maxBufferedBytes"],
+  ["Log output waiting for a slow reader", "system/output/non-blocking-writer", "maxBufferedBytes"],
 ])("the documented limit %j matches src/%s.ts (%s)", ([label, file, constant]) => {
   expect(readDocumentedValues(label)).toContain(readConstant(file, constant));
 });

@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import { runScriptUnderTest } from "../../../../src/cli/handlers/script-trial.js";
-import { Subprocess } from "../../../../src/system/subprocess.js";
+import { Subprocess } from "../../../../src/system/subprocess/subprocess.js";
 
 const input = { environment: process.env, stdin: new Uint8Array(), timeout: 0 };
 

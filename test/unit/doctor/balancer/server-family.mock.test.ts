@@ -5,7 +5,7 @@ import { createMember } from "../../../support/members.js";
 import { formatProblems } from "../helpers.js";
 
 // A remote host that refuses connections cannot be set up without privileges.
-vi.mock("../../../../src/system/probe.js", async (importOriginal) => ({
+vi.mock("../../../../src/system/network/probe.js", async (importOriginal) => ({
   ...(await importOriginal()),
   probeSocket: () => Promise.reject(Object.assign(new Error("refused"), { code: "ECONNREFUSED" })),
 }));

@@ -9,7 +9,7 @@ import { ApplicationProblemCache } from "../../../../src/doctor/peer-client.js";
 import {
   getPortListenStatus,
   parseListeningSockets,
-} from "../../../../src/system/listening-sockets.js";
+} from "../../../../src/system/network/listening-sockets.js";
 import { parseTestIp } from "../../../support/agent/loopback-member.js";
 import { freshIp, requireLoopbackRange } from "../../../support/harness/loopback.js";
 import { closedPort } from "../../../support/system/ports.js";

@@ -9,11 +9,11 @@ vi.mock("../../../../src/doctor/host/ports.js", async (importOriginal) => ({
   ...(await importOriginal()),
   listLocalIps: vi.fn(),
 }));
-vi.mock("../../../../src/system/listening-sockets.js", async (importOriginal) => ({
+vi.mock("../../../../src/system/network/listening-sockets.js", async (importOriginal) => ({
   ...(await importOriginal()),
   listProcessTreeListeners: async () => [{ ip: "0.0.0.0", port: 8_080 }],
 }));
-vi.mock("../../../../src/system/probe.js", async (importOriginal) => ({
+vi.mock("../../../../src/system/network/probe.js", async (importOriginal) => ({
   ...(await importOriginal()),
   tryConnect: async () => Object.assign(new Error("refused"), { code: "ECONNREFUSED" }),
 }));

@@ -1,7 +1,7 @@
 import { formatHostPort, normalizeIp } from "../../../../base/cluster/address.js";
 import { countOccurrences } from "../../../../base/collections.js";
 import { OperatorError } from "../../../../base/errors.js";
-import { tryListen } from "../../../../system/listening-sockets.js";
+import { tryListen } from "../../../../system/network/listening-sockets.js";
 import type { ConfigDirective } from "./parsed-config.js";
 
 type BindDirective = Pick<ConfigDirective, "line" | "words">;

@@ -1,7 +1,7 @@
 import { resolve } from "node:path";
 import { binarySearch, groupBy, weakMemoize } from "../../../../base/collections.js";
 import { OperatorError } from "../../../../base/errors.js";
-import type { Environment } from "../../../../system/process-group.js";
+import type { Environment } from "../../../../system/processes/process-group.js";
 import { type BlockRecord, isRecordLine, parseBlockRecord } from "../../../blocks/block-record.js";
 import { findManagedBlocks, listBlockNames, type ManagedBlock } from "../../../blocks/marker.js";
 import { findNamedBlocks } from "../../../blocks/service-markers.js";

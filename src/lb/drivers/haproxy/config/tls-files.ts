@@ -2,8 +2,8 @@ import { accessSync, constants, readdirSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { runIgnoringOperatorError } from "../../../../base/errors.js";
 import { getErrnoCode } from "../../../../base/system-errors.js";
+import { readRegularFile } from "../../../../system/files/read-text.js";
 import { trySyscall } from "../../../../system/paths.js";
-import { readRegularFile } from "../../../../system/read-text.js";
 import { ParsedHaproxyConfig } from "./parsed-config.js";
 
 /**

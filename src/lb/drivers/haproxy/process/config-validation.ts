@@ -4,13 +4,13 @@ import { basename, dirname, join } from "node:path";
 import { ignoreOperatorError, OperatorError } from "../../../../base/errors.js";
 import { formatDuration } from "../../../../base/time/duration.js";
 import type { Millis } from "../../../../base/units.js";
-import { readListeningSockets } from "../../../../system/listening-sockets.js";
-import { sharesNetwork } from "../../../../system/namespaces.js";
+import { readListeningSockets } from "../../../../system/network/listening-sockets.js";
+import { sharesNetwork } from "../../../../system/processes/namespaces.js";
 import {
   readOpenFilesLimit,
   readProcFile,
   readProcStatusBitmask,
-} from "../../../../system/processes.js";
+} from "../../../../system/processes/processes.js";
 import { nodeFileSystem, resolveSymlinks, toFileSystemError } from "../../../file/disk.js";
 import { describeValidatorContext } from "../../shared/process-locator.js";
 import { runProgram } from "../../shared/run-program.js";

@@ -1,10 +1,10 @@
 import { statSync } from "node:fs";
 import { ignoreOperatorError, OperatorError } from "../../../../base/errors.js";
 import { getErrnoCode } from "../../../../base/system-errors.js";
-import { findByInnerPid } from "../../../../system/namespaces.js";
 import { trySyscall } from "../../../../system/paths.js";
-import type { ProcessEntry } from "../../../../system/processes.js";
-import { isProtectedPath } from "../../../../system/trust.js";
+import { findByInnerPid } from "../../../../system/processes/namespaces.js";
+import type { ProcessEntry } from "../../../../system/processes/processes.js";
+import { isProtectedPath } from "../../../../system/processes/trust.js";
 import type { HaproxyConfig } from "../../../config/config.js";
 import type { ParsedHaproxyConfig } from "../config/parsed-config.js";
 import { MasterSocket, type RuntimeApi, RuntimeSocket } from "../runtime/sockets.js";

@@ -5,8 +5,8 @@ import {
 } from "../../../../base/errors.js";
 import { getErrnoCode } from "../../../../base/system-errors.js";
 import { seconds } from "../../../../base/units.js";
-import { readInnerPid } from "../../../../system/namespaces.js";
-import { readProcessStartTime } from "../../../../system/processes.js";
+import { readInnerPid } from "../../../../system/processes/namespaces.js";
+import { readProcessStartTime } from "../../../../system/processes/processes.js";
 import type { BalancerConfig } from "../../../config/config.js";
 import type { ProxyDriverDeps } from "../../proxy-driver.js";
 import { defersSignal, ReloadSignTimer } from "../../shared/master-signals.js";

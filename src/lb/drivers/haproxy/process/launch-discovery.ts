@@ -2,12 +2,16 @@ import { readdir, stat } from "node:fs/promises";
 import { isAbsolute, resolve } from "node:path";
 import { ignoreOperatorError } from "../../../../base/errors.js";
 import type { Millis } from "../../../../base/units.js";
-import { isSameFile, seesSameFile, toProcPath } from "../../../../system/namespaces.js";
-import type { Environment } from "../../../../system/process-group.js";
-import { readProcessEnvironment } from "../../../../system/processes.js";
-import { readTextAnyEncoding } from "../../../../system/read-text.js";
-import { parseSocketTable, readSocketTable, tcpStates } from "../../../../system/socket-table.js";
-import { isProtectedPath, isTrustedUser } from "../../../../system/trust.js";
+import { readTextAnyEncoding } from "../../../../system/files/read-text.js";
+import {
+  parseSocketTable,
+  readSocketTable,
+  tcpStates,
+} from "../../../../system/network/socket-table.js";
+import { isSameFile, seesSameFile, toProcPath } from "../../../../system/processes/namespaces.js";
+import type { Environment } from "../../../../system/processes/process-group.js";
+import { readProcessEnvironment } from "../../../../system/processes/processes.js";
+import { isProtectedPath, isTrustedUser } from "../../../../system/processes/trust.js";
 import { getWorkingDirectory } from "../../../../system/working-directory.js";
 import { CachedFile } from "../../../file/disk.js";
 import {

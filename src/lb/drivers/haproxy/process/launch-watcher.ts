@@ -1,8 +1,8 @@
 import { stat } from "node:fs/promises";
 import { isDeepStrictEqual } from "node:util";
 import { type Instant, minutes } from "../../../../base/units.js";
-import { findByInnerPid } from "../../../../system/namespaces.js";
-import { findUntrustedOwner } from "../../../../system/trust.js";
+import { findByInnerPid } from "../../../../system/processes/namespaces.js";
+import { findUntrustedOwner } from "../../../../system/processes/trust.js";
 import { omitDeletedDirectory } from "../../../../system/working-directory.js";
 import { CachedFile } from "../../../file/disk.js";
 import { ProcessLocator } from "../../shared/process-locator.js";

@@ -3,7 +3,7 @@ import { readFile, stat, writeFile } from "node:fs/promises";
 import { getErrorMessage } from "../../../../base/errors.js";
 import type { StructuredLogger } from "../../../../base/log.js";
 import { ignoreMissingFile } from "../../../../base/system-errors.js";
-import { withWriteSlot } from "../../../../system/write-slots.js";
+import { withWriteSlot } from "../../../../system/files/write-slots.js";
 
 // An operator's reload script may save `show servers state` and leave the file behind. Its rows
 // override the config at every later reload or restart, so a slot would get back the port and the

@@ -6,7 +6,7 @@
 // waiting clients here.
 import { countOccurrences, groupBy } from "../../../../base/collections.js";
 import { OperatorError } from "../../../../base/errors.js";
-import { listTcpConnections } from "../../../../system/tcp-connections.js";
+import { listTcpConnections } from "../../../../system/network/tcp-connections.js";
 import type { OldWorker, WorkerActivity, WorkerServer } from "../../shared/old-worker.js";
 import { destroyTcpConnections } from "../../shared/socket-control.js";
 import {

@@ -1,7 +1,7 @@
 import { weakMemoize } from "../../../../base/collections.js";
 import { ignoreOperatorError } from "../../../../base/errors.js";
-import { readInnerPid } from "../../../../system/namespaces.js";
-import { isStillRunning, type ProcessEntry } from "../../../../system/processes.js";
+import { readInnerPid } from "../../../../system/processes/namespaces.js";
+import { isStillRunning, type ProcessEntry } from "../../../../system/processes/processes.js";
 import type { BalancerConfig } from "../../../config/config.js";
 import type { DesiredState } from "../../../model/desired-state.js";
 import { compareByPoolAndName, getPoolAddressKey } from "../../../model/live-state.js";

@@ -3,7 +3,7 @@ import {
   listChildProcesses,
   type ProcessEntry,
   readProcessEntry,
-} from "../../../../system/processes.js";
+} from "../../../../system/processes/processes.js";
 import { readPidFile, resolvePidFile } from "../../shared/process-locator.js";
 
 /** Returns a worker's master, or undefined if it is not visible or HAProxy runs without one. */

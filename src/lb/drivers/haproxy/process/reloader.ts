@@ -8,14 +8,14 @@ import {
 import { pluralize } from "../../../../base/text/format-text.js";
 import { formatDuration } from "../../../../base/time/duration.js";
 import { type Instant, type Millis, seconds } from "../../../../base/units.js";
-import { hasListeningSocket } from "../../../../system/listening-sockets.js";
-import { readInnerPid } from "../../../../system/namespaces.js";
-import { ignoresSignal } from "../../../../system/process-group.js";
+import { hasListeningSocket } from "../../../../system/network/listening-sockets.js";
+import { readInnerPid } from "../../../../system/processes/namespaces.js";
+import { ignoresSignal } from "../../../../system/processes/process-group.js";
 import {
   readProcessEntrySync,
   readProcessEnvironment,
   readProcessStartTime,
-} from "../../../../system/processes.js";
+} from "../../../../system/processes/processes.js";
 import type { BalancerConfig } from "../../../config/config.js";
 import { ConfigRejectedError, ProxyBusyError, type ProxyDriverDeps } from "../../proxy-driver.js";
 import { defersSignal } from "../../shared/master-signals.js";

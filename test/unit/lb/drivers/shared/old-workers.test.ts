@@ -10,7 +10,7 @@ import {
 } from "../../../../../src/lb/drivers/shared/socket-workers.js";
 import type { DesiredState } from "../../../../../src/lb/model/desired-state.js";
 import type { LiveServer } from "../../../../../src/lb/model/live-state.js";
-import type { TcpConnection } from "../../../../../src/system/tcp-connections.js";
+import type { TcpConnection } from "../../../../../src/system/network/tcp-connections.js";
 
 function createServer(number: number, pool = "web"): LiveServer {
   const address = { ip: `10.0.0.${number}`, port: 80, name: `s${number}`, node: `web${number}` };

@@ -1,0 +1,56 @@
+import type { Socket } from "node:net";
+import { normalizeIp } from "../../base/cluster/address.js";
+import {
+  listChildProcessesSync,
+  listProcesses,
+  listProcessTree,
+  type ProcessEntry,
+} from "../processes/processes.js";
+import { findSocketHolder } from "./socket-holder.js";
+import {
+  parseSocketTable,
+  readSocketTable,
+  type SocketAddress,
+  type SocketTableRow,
+  tcpStates,
+} from "./socket-table.js";
+
+/** A client may close its sending side right after its request. */
+const clientStates = [tcpStates.established, tcpStates.finWait1, tcpStates.finWait2];
+
+/**
+ * Returns the process that holds the other end of an accepted TCP connection, or undefined if /proc
+ * does not show it, for example because it is in another network namespace. The host's processes are
+ * listed only if it does not descend from one of `likelyAncestors`.
+ *
+ * Only a privileged user can see the sockets of another user's processes. Without that privilege,
+ * the result is the newest process of the user that owns the socket, so it must not decide access.
+ */
+export async function findClientProcess(
+  socket: Socket,
+  likelyAncestors: readonly number[],
+): Promise<ProcessEntry | undefined> {
+  const row = await findClientSocket(socket);
+  if (row === undefined) return undefined;
+  const trees = likelyAncestors.map((pid) => listProcessTree(pid, listChildProcessesSync));
+  const { holder } = await findSocketHolder(row, (await Promise.all(trees)).flat());
+  if (holder !== undefined) return holder;
+  const found = await findSocketHolder(row, await listProcesses());
+  return found.holder ?? found.candidates[0];
+}
+
+async function findClientSocket(socket: Socket): Promise<SocketTableRow | undefined> {
+  const { localAddress = "", localPort, remoteAddress = "", remotePort } = socket;
+  if (remotePort === undefined) return undefined;
+  // A proxy's host can have 100,000 sockets, so only the lines that mention the port are parsed.
+  const port = `:${remotePort.toString(16).toUpperCase().padStart(4, "0")} `;
+  const lines = (await readSocketTable("self"))?.split("\n").filter((line) => line.includes(port));
+  return parseSocketTable(lines?.join("\n") ?? "", clientStates).find(
+    ({ local, remote }) =>
+      isAddress(local, remoteAddress, remotePort) && isAddress(remote, localAddress, localPort),
+  );
+}
+
+function isAddress(address: SocketAddress, ip: string, port: number | undefined): boolean {
+  return address.port === port && address.ip === normalizeIp(ip);
+}

@@ -1,0 +1,163 @@
+/**
+ * Creates anonymous pipes, for which Node.js has no API. Its `"pipe"` option is a socket pair, and
+ * Linux cannot reopen a socket through /dev/stdin, /dev/stdout or /dev/stderr, as scripts and nginx
+ * do. A named FIFO is no substitute, because reopening it blocks once the writer has closed it.
+ *
+ * A short-lived shell creates the pipes as a pipeline, and this process opens them through /proc.
+ * That needs no native code, no writable directory and no process between gossipd and its child.
+ * Starting the shell costs as much as starting the child, so a busy process creates pipes in batches.
+ */
+import { type ChildProcess, spawn } from "node:child_process";
+import { closeSync, constants, existsSync, fchmodSync, openSync, readlinkSync } from "node:fs";
+import { getErrnoCode } from "../../base/system-errors.js";
+import { type Millis, seconds } from "../../base/units.js";
+import { trySyscall } from "../paths.js";
+import { shellPath } from "./private-runtime.js";
+
+/** The two ends of a pipe. Both are close-on-exec. */
+export interface Pipe {
+  readonly readFd: number;
+  readonly writeFd: number;
+}
+
+/**
+ * Defines `hold`, a pipeline stage that prints its PID and keeps its pipe open as descriptor 5
+ * until the shell's input ends. The PID is read from /proc, which may belong to another namespace.
+ *
+ * In dash and BusyBox, an empty here-document is a pipe as well, and one that costs no fork.
+ */
+const holdFunction = `exec 3<&0 4>&1
+hold() {
+exec 5<&0 >&4; command exec 6<<E 7<<E 8<<E 9<<E
+E
+E
+E
+E
+read -r pid _ </proc/self/stat; echo "$pid"; read -r _ <&3
+}`;
+
+/** The descriptors of a stage that may be pipes. */
+const heldFds = [5, 6, 7, 8, 9];
+
+/** Errors that mean that there is no shell, or that a sandbox denies access to its descriptors. */
+const unsupportedCodes: readonly unknown[] = ["ENOENT", "EACCES", "EPERM", "ENXIO"];
+
+/** Maximum number of pipes in a batch. */
+const maxBatchSize = 30;
+
+/**
+ * How long spare pipes are kept. An idle process keeps none, because Linux shrinks a user's new pipes
+ * once that user has about a thousand (`pipe-user-pages-soft` in pipe(7)).
+ */
+const spareLifetime: Millis = seconds(5);
+
+/** Pipes that have never been used: at most a batch, and what was too few for the request before it. */
+const spares: Pipe[] = [];
+/** Doubles with each batch, and starts again when the spares expire. */
+let batchSize = 0;
+let pendingBatch: Promise<boolean> | undefined;
+let expiry: NodeJS.Timeout | undefined;
+
+/**
+ * Returns `count` new pipes, which the caller must close. Resolves with none if the system does not
+ * support the method. Rejects on a temporary failure, such as a lack of file descriptors.
+ */
+export async function takePipes(count: number): Promise<Pipe[]> {
+  while (spares.length < count) {
+    pendingBatch ??= addBatch(count - spares.length).finally(() => {
+      pendingBatch = undefined;
+    });
+    if (!(await pendingBatch)) return [];
+  }
+  return spares.splice(0, count);
+}
+
+/** Adds at least `needed` spares. Returns false if the system does not support the method. */
+async function addBatch(needed: number): Promise<boolean> {
+  clearTimeout(expiry);
+  batchSize = Math.max(needed, Math.min(2 * batchSize, maxBatchSize));
+  try {
+    const pipes = await createPipes(needed, batchSize);
+    spares.push(...pipes);
+    return pipes.length > 0;
+  } catch (error) {
+    if (batchSize === needed) throw error;
+    // The limits on processes and open files may still allow the smallest batch.
+    batchSize = 0;
+    return await addBatch(needed);
+  } finally {
+    clearTimeout(expiry);
+    expiry = setTimeout(closeSpares, spareLifetime).unref();
+  }
+}
+
+function closeSpares(): void {
+  batchSize = 0;
+  for (const { readFd, writeFd } of spares.splice(0)) {
+    closeSync(readFd);
+    closeSync(writeFd);
+  }
+}
+
+/** Creates at least `min` pipes, and `max` if the shell's here-documents are pipes. */
+async function createPipes(min: number, max: number): Promise<Pipe[]> {
+  if (!existsSync("/proc/self/fd")) return [];
+  const stages = Math.max(min, Math.ceil(max / heldFds.length));
+  const script = `${holdFunction}\n:${" | hold".repeat(stages)}`;
+  const shell: ChildProcess = spawn(shellPath, ["-c", script], {
+    cwd: "/",
+    env: {},
+    stdio: ["pipe", "pipe", "ignore"],
+    detached: true,
+  });
+  try {
+    return openHeldPipes((await readPids(shell, stages)).flatMap(listHeldPipes).slice(0, max));
+  } catch (error) {
+    if (unsupportedCodes.includes(getErrnoCode(error))) return [];
+    throw error;
+  } finally {
+    shell.stdin?.destroy();
+    shell.stdout?.destroy();
+  }
+}
+
+function readPids(shell: ChildProcess, count: number): Promise<string[]> {
+  return new Promise((resolve, reject) => {
+    let output = "";
+    shell.once("error", reject);
+    shell.once("exit", () => reject(new Error(`${shellPath} failed to create a pipe`)));
+    shell.stdout?.on("data", (chunk: Buffer) => {
+      output += chunk;
+      const pids = output.split("\n").slice(0, -1);
+      if (pids.length === count) resolve(pids);
+    });
+  });
+}
+
+function listHeldPipes(pid: string): string[] {
+  const [piped = "", ...documents] = heldFds.map((fd) => `/proc/${pid}/fd/${fd}`);
+  const isPipe = (path: string) => trySyscall(() => readlinkSync(path))?.startsWith("pipe:");
+  return [piped, ...documents.filter(isPipe)];
+}
+
+/** Opens both ends of each pipe. Leaves nothing open if it throws. */
+function openHeldPipes(paths: readonly string[]): Pipe[] {
+  const opened: number[] = [];
+  const open = (path: string, mode: number): number => {
+    const fd = openSync(path, mode);
+    opened.push(fd);
+    return fd;
+  };
+  try {
+    return paths.map((path) => {
+      const readFd = open(path, constants.O_RDONLY);
+      // A child that switches to another user needs this to reopen the pipe. Unrelated users gain
+      // nothing, because /proc shows a descriptor only to those who may trace its process.
+      trySyscall(() => fchmodSync(readFd, 0o666));
+      return { readFd, writeFd: open(path, constants.O_WRONLY) };
+    });
+  } catch (error) {
+    for (const fd of opened) closeSync(fd);
+    throw error;
+  }
+}

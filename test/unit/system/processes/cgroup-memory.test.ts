@@ -1,0 +1,21 @@
+import { expect, test } from "vitest";
+import { readCgroupV1MemoryLimit } from "../../../../src/system/processes/cgroup-memory.js";
+import { tempDir } from "../../../support/temp-dir.js";
+
+const v1 = { "proc/self/cgroup": "5:cpu,cpuacct:/other\n4:memory:/docker/web\n0::/\n" };
+const rootLimit = { "sys/fs/cgroup/memory/memory.limit_in_bytes": "2048\n" };
+const ownLimit = { "sys/fs/cgroup/memory/docker/web/memory.limit_in_bytes": "1024\n" };
+
+test.for([
+  { where: "on a host", files: { ...v1, ...rootLimit, ...ownLimit }, limit: 1_024 },
+  { where: "in a container", files: { ...v1, ...rootLimit }, limit: 2_048 },
+  { where: "without a mounted controller", files: v1, limit: undefined },
+  {
+    where: "on cgroup v2",
+    files: { "proc/self/cgroup": "0::/\n", ...rootLimit },
+    limit: undefined,
+  },
+  { where: "without /proc", files: rootLimit, limit: undefined },
+])("returns $limit $where", ({ files, limit }) => {
+  expect(readCgroupV1MemoryLimit(tempDir(files))).toBe(limit);
+});
