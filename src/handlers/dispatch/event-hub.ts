@@ -217,6 +217,11 @@ export class EventHub {
     return (await Promise.all(handlers.map(rerun)))[0];
   }
 
+  /** Terminates the scripts that {@link waitForReloads} waits for. The pool must have been stopped. */
+  abortReloads(): void {
+    this.#scheduler.abortReloads();
+  }
+
   /** Resolves when no reload by a pool's script is in progress. The pool must have been stopped. */
   waitForReloads(): Promise<void> {
     return this.#scheduler.waitForReloads();

@@ -105,6 +105,12 @@ export class Scheduler {
     if (pause > 0) await new Promise<void>((resolve) => schedule(pause, resolve));
   }
 
+  /** Terminates the runs that apply a pool's changes. */
+  abortReloads(): void {
+    for (const { batch, controller } of this.#ctx.runs)
+      if (isPoolChange(batch[0])) controller.abort();
+  }
+
   /** Prevents further runs. Running scripts are not interrupted. */
   stop(): void {
     this.#state = "stopped";

@@ -201,6 +201,15 @@ describe("the wait for reloads", () => {
     expect(wait.isOver).toBe(true);
   });
 
+  test("ends when the reloads are aborted, and the aborted script is not retried", async () => {
+    const site = await createManualPool(["all"], [a, b]);
+    expect(await site.deliver([a])).toEqual(["all member-leave b"]);
+    const wait = startWait(site);
+    site.hub.abortReloads();
+    expect(await site.advance(60_000)).toEqual([]);
+    expect(wait.isOver).toBe(true);
+  });
+
   test("covers the rest of the pause after a script that has just ended", async () => {
     const site = await createPool(["all"], [a]);
     await site.deliver([a, b], 100);
