@@ -16,6 +16,8 @@ export class ResponseWriter {
   readonly queues = new Set<RecordQueue>();
   /** Whether the socket is corked until the end of the current tick. */
   #isCorked = false;
+  /** Whether records wait for the next response. See {@link holdRecords}. */
+  #isHolding = false;
   /**
    * Resolves the pending {@link ready} call. There is at most one, because a session serves
    * requests sequentially.
@@ -31,8 +33,16 @@ export class ResponseWriter {
     socket.on("close", () => this.#resolveReady());
   }
 
+  /** Holds all records back until the next response has been sent. */
+  holdRecords(): void {
+    this.#isHolding = true;
+  }
+
   send(bytes: Uint8Array): void {
     if (this.#socket.writable) this.#socket.write(bytes);
+    if (!this.#isHolding) return;
+    this.#isHolding = false;
+    this.pump();
   }
 
   /** Resolves when the socket has drained or closed. */
@@ -45,6 +55,7 @@ export class ResponseWriter {
 
   /** Writes queued records round-robin until the socket is full. */
   pump(): void {
+    if (this.#isHolding) return;
     this.#corkUntilNextTick();
     let wrote = true;
     while (wrote) {

@@ -84,6 +84,9 @@ export class RpcSubscriptions {
       );
     }
     const queue = this.#createQueue(seq);
+    // As in Serf, the response precedes the query's event in the client's own streams. A client that
+    // responds from its reader thread would otherwise block, and never read the response.
+    this.#writer.holdRecords();
     let isDone = false;
     const end = api.query(params, (record) => {
       const encode = (): Uint8Array => packRpcResponse(seq, "", queryRecordCodec.encode(record));

@@ -78,6 +78,28 @@ test("sends an error and no further records when a query is rejected", async () 
   expect(await client.read(3)).toEqual([{ Error: fixture.api.failure, Seq: 2 }, ok(3), {}]);
 });
 
+test("confirms a query before the client's own stream gets its event", async () => {
+  const fixture = await TestRpcServer.start();
+  fixture.api.onQuery = ({ name, payload }) => {
+    fixture.api.emit({ kind: "query", ltime: 1, name, payload, id: 7, expiresIn: 1_000 });
+    return [];
+  };
+  const client = await (await fixture.client()).handshake();
+  await client.request("stream", 2, { Type: "query" }).read(1);
+  client.request("query", 3, { Name: "load" });
+  expect(await client.read(3)).toMatchObject([ok(3), ok(2), { Event: "query", Name: "load" }]);
+});
+
+test("keeps streaming after a query was rejected", async () => {
+  const fixture = await TestRpcServer.start();
+  const client = await (await fixture.client()).handshake();
+  await client.request("monitor", 2, { LogLevel: "info" }).read(1);
+  fixture.api.failure = "query exceeds limit of 1024 bytes";
+  await client.request("query", 3, { Name: "load" }).read(1);
+  fixture.api.log("line");
+  expect(await client.read(2)).toEqual([ok(2), { Log: "line" }]);
+});
+
 test("cancels a query when its client disconnects", async () => {
   const fixture = await TestRpcServer.start();
   const client = await startQuery(fixture, { Name: "q" });
