@@ -60,7 +60,7 @@ export class HttpServer {
     this.#state = { host, limits, events, streams, connections: new Map(), page, queries: 0 };
     this.#load = load;
     this.#subscriptions = [
-      host.api.subscribe("*", (record) => events.appendRecord(record, host), "observer"),
+      host.api.subscribe("*", (record) => events.appendRecord(record, host)),
       host.subscribeToHistory((entry) => events.appendEntry(entry)),
     ];
   }

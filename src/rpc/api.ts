@@ -2,7 +2,6 @@ import type { Socket } from "node:net";
 import type { VivaldiPosition } from "../base/cluster/coordinate-distance.js";
 import type { KeyOperation, KeyReport } from "../base/cluster/key-report.js";
 import type { Member } from "../base/cluster/member.js";
-import type { SubscriberRole } from "../base/cluster/subscriber-role.js";
 import type { Bytes, Millis } from "../base/units.js";
 
 /** Fields shared by user events and queries. */
@@ -127,13 +126,9 @@ export interface RpcApi {
   stats(): RpcStats;
   /**
    * Subscribes to events. `filter` is a comma-separated list as in `-event-handler`. Throws
-   * `OperatorError("Invalid event filter")` if it is malformed. The default role is `consumer`.
+   * `OperatorError("Invalid event filter")` if it is malformed.
    */
-  subscribe(
-    filter: string,
-    listener: (record: AgentStreamEvent) => void,
-    role?: SubscriberRole,
-  ): Unsubscribe;
+  subscribe(filter: string, listener: (record: AgentStreamEvent) => void): Unsubscribe;
   /**
    * Replays the buffered log lines at or above `level`, then streams new ones. Throws
    * `OperatorError("Unknown log level: X")` for an invalid level.

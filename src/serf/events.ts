@@ -18,6 +18,8 @@ export interface UserEvent {
   readonly name: string;
   readonly payload: Bytes;
   readonly coalesce: boolean;
+  /** Set if the previous run has passed the event to its streams, and left it to this run's handlers. */
+  readonly wasDeferred?: true;
 }
 
 /** A query that matches the local node and can be answered with {@link Serf.respond}. */

@@ -205,6 +205,7 @@ export class UserEventManager {
     const lastDeferred = config.snapshot?.rewoundFrom;
     if (lastDeferred !== undefined)
       this.recent.ignoreBefore(Math.min(ltime, nextLamportTime(lastDeferred)));
+    const wasDeferred = lastDeferred !== undefined && ltime <= lastDeferred;
     counters.userEvents += 1;
     recorder?.witness("event-clock", ltime);
     meter.count(`serf.events.${name}`);
@@ -214,6 +215,7 @@ export class UserEventManager {
       name,
       payload: payload ?? emptyBytes,
       coalesce,
+      ...(wasDeferred && { wasDeferred }),
     };
     this.coalescer.handle(now, event);
   }

@@ -43,8 +43,7 @@ export function createRpcApi(context: ApiContext, leave: RpcApi["leave"]): RpcAp
     members: createMemberLister(serf),
     setTags: (set, remove) => tags.update(set, remove),
     stats: () => collectStats(context),
-    subscribe: (filter, sink, role) =>
-      hub.subscribe(filter, (event) => sink(toStreamRecord(event)), role),
+    subscribe: (filter, sink) => hub.subscribe(filter, (event) => sink(toStreamRecord(event))),
     monitor: (level, sink) => logs.monitor(level, sink),
     coordinate: (node) => (coordinates ? serf.coordinate(node) : undefined),
     ask: (topic, body) => methods.dispatch(topic, body),

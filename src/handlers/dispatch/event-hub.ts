@@ -1,5 +1,4 @@
 import type { Member } from "../../base/cluster/member.js";
-import type { SubscriberRole } from "../../base/cluster/subscriber-role.js";
 import { OperatorError } from "../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import {
@@ -111,7 +110,7 @@ export class EventHub {
   dispatch(event: SerfEvent): void {
     this.#ctx.log.info({}, `Received event: ${describeEvent(event)}`);
     if (isMemberEvent(event)) this.#ctx.record?.(toDispatchedEvent(event));
-    this.#streams.publish(event);
+    if (event.kind !== "user" || !event.wasDeferred) this.#streams.publish(event);
     if (this.#isStopped) return;
     // A failure that was withheld enters the state handlers' list only now.
     if (event.kind === "member-failed") this.#memberList.onMembersChanged();
@@ -140,8 +139,8 @@ export class EventHub {
    * Calls `sink` for every event that matches `filterText`. Returns an unsubscribe function.
    * Throws `OperatorError` if the filter is invalid.
    */
-  subscribe(filterText: string, sink: EventSink, role?: SubscriberRole): () => void {
-    return this.#streams.subscribe(filterText, sink, role);
+  subscribe(filterText: string, sink: EventSink): () => void {
+    return this.#streams.subscribe(filterText, sink);
   }
 
   /**
@@ -261,17 +260,14 @@ export class EventHub {
 
   /**
    * Leaves queued user events to the next start, and returns their number. That start gets all newer
-   * events too, so an event is deferred only if no script or consumer has seen it or a newer one.
+   * events too, so an event is deferred only if no script has seen it or a newer one.
    *
    * A deferred event is still lost if a newer one overtakes it after the restart, or if the agent is
    * embedded. Its handler can start while one that has outlived this agent is running.
    */
   #deferUserEvents(): number {
     const { backlog, deferUserEvents } = this.#ctx;
-    const unseen = backlog.user
-      .listUnstartedLtimes()
-      .filter((ltime) => ltime > this.#streams.lastConsumedLtime);
-    return deferUserEvents?.(unseen) ?? 0;
+    return deferUserEvents?.(backlog.user.listUnstartedLtimes()) ?? 0;
   }
 
   #findHandlers({ kind, script }: HandlerId): readonly Handler[] {

@@ -1,6 +1,4 @@
-import type { SubscriberRole } from "../../base/cluster/subscriber-role.js";
 import type { SerfEvent } from "../../serf/events.js";
-import type { LamportTime } from "../../wire/serf-messages.js";
 import { matchesEventFilter, parseStreamFilters } from "./handler-spec.js";
 import { RecordBarrier } from "./record-barrier.js";
 import type { HandlerDeps } from "./script-runner.js";
@@ -12,7 +10,6 @@ type EventStreamDeps = Pick<HandlerDeps, "ownsProcess" | "pendingSnapshotWrite" 
 interface Subscription {
   readonly filters: ReturnType<typeof parseStreamFilters>;
   readonly sink: EventSink;
-  readonly role: SubscriberRole;
   /** The delivery of the last delayed event. The barrier bounds the delay, and thereby their number. */
   delayed?: Promise<void> | undefined;
 }
@@ -27,21 +24,15 @@ export class EventStreams {
   readonly #deps: EventStreamDeps;
   readonly #barrier: RecordBarrier;
   readonly #subscriptions = new Set<Subscription>();
-  #lastConsumedLtime: LamportTime = 0;
 
   constructor(deps: EventStreamDeps) {
     this.#deps = deps;
     this.#barrier = new RecordBarrier(deps.schedule);
   }
 
-  /** The latest time of a user event that was passed to a consumer. */
-  get lastConsumedLtime(): LamportTime {
-    return this.#lastConsumedLtime;
-  }
-
   /** Returns an unsubscribe function. Throws `OperatorError` if the filter is invalid. */
-  subscribe(filterText: string, sink: EventSink, role: SubscriberRole = "consumer"): () => void {
-    const subscription = { filters: parseStreamFilters(filterText), sink, role };
+  subscribe(filterText: string, sink: EventSink): () => void {
+    const subscription = { filters: parseStreamFilters(filterText), sink };
     this.#subscriptions.add(subscription);
     return () => this.#subscriptions.delete(subscription);
   }
@@ -51,8 +42,6 @@ export class EventStreams {
     const eventClock = event.kind === "user" && !ownsProcess ? pendingSnapshotWrite?.() : undefined;
     for (const subscription of this.#subscriptions) {
       if (!subscription.filters.some((filter) => matchesEventFilter(filter, event))) continue;
-      if (event.kind === "user" && subscription.role === "consumer")
-        this.#lastConsumedLtime = Math.max(this.#lastConsumedLtime, event.ltime);
       const recorded = this.#barrier.waitFor([eventClock]);
       if (recorded === undefined && subscription.delayed === undefined) subscription.sink(event);
       else this.#deliverAfter(recorded, subscription, event);

@@ -244,16 +244,23 @@ describe("a shutdown after a leave", () => {
     expect(site.deferred).toEqual([6]);
   });
 
-  test.for([
-    { role: "consumer", deferred: [7] },
-    { role: "observer", deferred: [5, 6, 7] },
-  ])("defers $deferred if a subscribed $role has got event 6", async ({ deferred, role }) => {
+  test("defers the events that a stream has got", async () => {
     const site = createManualHub("user=deploy");
-    site.hub.subscribe("user:6", () => {}, role);
+    site.hub.subscribe("user:6", () => {});
     await site.send(...[4, 5, 6, 7].map((ltime) => userEvent(`${ltime}`, "", ltime)));
     stop(site);
     await site.advance(1_000);
-    expect(site.deferred).toEqual(deferred);
+    expect(site.deferred).toEqual([5, 6, 7]);
+  });
+
+  test("passes a deferred event to the next start's handlers, but not to its streams", async () => {
+    const site = createManualHub("user=deploy");
+    const sink = vi.fn();
+    site.hub.subscribe("*", sink);
+    const deferred = { ...userEvent("1", "", 5), wasDeferred: true } as const;
+    const fresh = userEvent("2", "", 6);
+    expect(await site.send(deferred, fresh)).toEqual(["deploy user 1"]);
+    expect(sink.mock.calls).toEqual([[fresh]]);
   });
 
   test("starts a user event instead of an older member event of the same script", async () => {

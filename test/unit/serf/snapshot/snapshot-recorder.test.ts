@@ -225,6 +225,13 @@ describe("a node that has deferred the events 3 to 5", () => {
     expect(listDelivered(local)).toEqual(["v3@3", "v4@4", "v5@5", "v7@7"]);
   });
 
+  test("marks them as deferred, unlike a newer event", () => {
+    const local = restart();
+    local.pushPull(peerState, true);
+    const marked = local.node.events.filter((event) => event.wasDeferred);
+    expect(marked.map(({ ltime }) => ltime)).toEqual([3, 4, 5]);
+  });
+
   test("gives its own new event a later time, and does not deliver them after it", () => {
     const local = restart();
     local.serf.userEvent(local.cluster.now, "own", text(""), false);
