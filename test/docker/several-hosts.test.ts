@@ -7,7 +7,7 @@ import { timeUntil } from "../support/harness/waiting.js";
 import { missingNamespaces, missingPrograms } from "../support/system/programs.js";
 import { startLoad } from "../traffic/harness/start-load.js";
 import { readCommonName, writeCertificate } from "./production/certificate.js";
-import { checklist, Site } from "./production/site.js";
+import { checklist, hostsGuide, Site } from "./production/site.js";
 import { SshHosts } from "./several-hosts/ssh-hosts.js";
 import { buildTimeout, run } from "./support/engine.js";
 
@@ -48,8 +48,8 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
     removeTempDir(directory);
   }, buildTimeout);
 
-  test("starts with the checklist's commands and a single balancer", async () => {
-    const commands = readShellBlock(checklist, "WEB_HOSTS")
+  test("starts with the guide's commands and a single balancer", async () => {
+    const commands = readShellBlock(hostsGuide, "WEB_HOSTS")
       .replace("10.0.0.11,10.0.0.12,10.0.0.13", `${second},${third}`)
       .replace("10.0.0.1,10.0.0.2", first);
     const shellOptions = { ...site.project.shellOptions, timeout: buildTimeout };

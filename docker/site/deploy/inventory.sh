@@ -65,7 +65,7 @@ check_hosts() {
   has_balancer=false
   for host in $all_hosts; do
     is_reachable "$host" ||
-      abort "cannot reach $host with ssh. If the host is gone, remove it as the production checklist describes."
+      abort "cannot reach $host with ssh. If the host is gone, remove it as docs/guides/several-hosts.md describes."
     docker version >/dev/null || abort "cannot use Docker on $host. Install it, and add your SSH user to the group docker."
     check_for_one_host_site
     [ -z "$(list_running_containers balancer)" ] || has_balancer=true

@@ -29,6 +29,8 @@ export interface SiteOptions {
 
 export const checklist = "docs/production.md";
 
+export const hostsGuide = "docs/guides/several-hosts.md";
+
 export const siteDirectory = join(root, "docker/site");
 
 /** The engine may be the developer's own, so the site's port is published only on loopback. */

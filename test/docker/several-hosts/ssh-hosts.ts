@@ -5,12 +5,12 @@ import { ManagedProcess } from "../../support/harness/managed-process.js";
 import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
 import { findProgram } from "../../support/system/programs.js";
 import { type Host, Network } from "../../traffic/support/network.js";
-import { checklist } from "../production/site.js";
+import { hostsGuide } from "../production/site.js";
 import { run } from "../support/engine.js";
 
 /** Hosts in network namespaces, each with its own Docker engine and SSH server. */
 export class SshHosts {
-  /** Makes `ssh` use the checklist's settings and this test's key. */
+  /** Makes `ssh` use the guide's settings and this test's key. */
   readonly env: Readonly<Record<string, string>>;
   readonly #directory = createTempDir("hosts");
   readonly #network: Network;
@@ -51,7 +51,7 @@ export class SshHosts {
     const directory = this.#directory;
     chmodSync(directory, 0o755);
     await run("ssh-keygen", ["-q", "-t", "ed25519", "-N", "", "-f", join(directory, "key")]);
-    const settings = readCodeBlock(checklist, "text", "ControlMaster")
+    const settings = readCodeBlock(hostsGuide, "text", "ControlMaster")
       .replace("10.0.0.*", this.addresses.join(" "))
       .replace("~/.ssh", directory);
     const testSettings = [
