@@ -1,10 +1,10 @@
 import type { Bytes } from "../base/units.js";
-import { toUint8Array } from "./bytes.js";
+import { concatBytes, toUint8Array } from "./bytes.js";
 
 const replacement = "\ufffd";
 
-/** Matches an escaped byte. It also matches the low half of some valid surrogate pairs. */
-const escapedBytePattern = /[\udc80-\udcff]/;
+/** Captures an escaped byte. The `u` flag excludes the low half of a valid surrogate pair. */
+const escapedBytePattern = /([\udc80-\udcff])/u;
 
 /**
  * Applied to bytes decoded as Latin-1. Matches a well-formed non-ASCII UTF-8 sequence (Unicode
@@ -30,19 +30,19 @@ const nonAsciiPattern = new RegExp(
  */
 export function encodeText(text: string): Bytes {
   if (!escapedBytePattern.test(text)) return toUint8Array(Buffer.from(text, "utf8"));
-  const bytes: number[] = [];
-  for (const character of text) {
-    const code = character.codePointAt(0) as number;
-    if (code >= 0xdc80 && code <= 0xdcff) bytes.push(code - 0xdc00);
-    else bytes.push(...Buffer.from(character, "utf8"));
-  }
-  return Uint8Array.from(bytes);
+  // `split` places the captured bytes at the odd indexes.
+  const parts = text.split(escapedBytePattern);
+  return concatBytes(
+    parts.map((part, index) =>
+      index % 2 === 0 ? Buffer.from(part, "utf8") : Buffer.of(part.charCodeAt(0) - 0xdc00),
+    ),
+  );
 }
 
 /**
- * Decodes a string received from a peer. Go strings need not be valid UTF-8, so names and tags may
- * contain arbitrary bytes. Each invalid byte becomes a lone surrogate in U+DC80..U+DCFF, like
- * Python's surrogateescape.
+ * Decodes text that need not be valid UTF-8, such as a Go string from a peer or a proxy's
+ * configuration file. Each invalid byte becomes a lone surrogate in U+DC80..U+DCFF, like Python's
+ * surrogateescape.
  */
 export function decodeText(bytes: Bytes): string {
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);

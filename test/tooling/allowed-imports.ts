@@ -14,7 +14,7 @@ export const allowedImports: Readonly<Record<string, readonly string[]>> = {
   "src/observe": ["src/base", "src/swim"],
   "src/handlers": ["src/base", "src/system", "src/wire", "src/serf", "src/observe"],
   "src/rpc": ["src/base", "src/system", "src/observe"],
-  "src/lb": ["src/base", "src/system", "src/observe"],
+  "src/lb": ["src/base", "src/system", "src/wire", "src/observe"],
   "src/dns": ["src/base", "src/wire", "src/observe", "src/lb"],
   "src/doctor": ["src/base", "src/system", "src/observe", "src/rpc", "src/lb", "src/supervise"],
   "src/page": ["src/base", "src/observe", "src/lb"],

@@ -12,7 +12,6 @@ import {
   type SnapshotState,
 } from "../../serf/snapshot/snapshot.js";
 import { findCorruptFileBackupPath } from "../../system/files/quarantine.js";
-import { stripBom } from "../../system/files/text-encoding.js";
 import { requiresInPlaceWrite } from "../../system/files/write-in-place.js";
 import { trySyscall } from "../../system/paths.js";
 import { describeExpectedError } from "../../system/system-errors.js";
@@ -38,7 +37,6 @@ const defaultMode = 0o644;
 const maxSnapshotBytes = 256 * 1_048_576;
 
 const lineFeed = 0x0a;
-const carriageReturn = 0x0d;
 
 /**
  * Maximum number of characters of an unrecognized line to log, enough to identify what the file
@@ -108,7 +106,7 @@ export async function openSnapshot(
   const ctx = { ...deps, path };
   const isNew = await prepareSnapshotPath(ctx);
   const content = isNew ? new Uint8Array() : readSnapshot(ctx);
-  const bytes = normalizeEditorChanges(content ?? new Uint8Array());
+  const bytes = content ?? new Uint8Array();
   const end = bytes.lastIndexOf(lineFeed) + 1;
   const text = decodeText(bytes.subarray(0, end));
   const state = replaySnapshot(text, rejoinAfterLeave);
@@ -127,7 +125,7 @@ export async function openSnapshot(
   if (isTorn) log.warn({ path }, "ignoring incomplete last line of snapshot");
   if (content === undefined && !(await quarantineSnapshot(ctx))) return { state, file: undefined };
   try {
-    const isDamaged = state.unknown.length > 0 || (content !== undefined && bytes !== content);
+    const isDamaged = state.unknown.length > 0;
     const length = isDamaged ? await replaceDamaged(ctx, state) : end;
     const file = await disk.open(path, defaultMode);
     const realPath = disk.realPath(path);
@@ -247,16 +245,4 @@ function createSetupError(path: string, error: unknown): OperatorError {
   const reason = `open ${path}: ${describeExpectedError(error)}`;
   const message = `Error creating Serf: Failed to setup snapshot: failed to open snapshot: ${reason}`;
   return new OperatorError(message, { cause: error });
-}
-
-/**
- * Strips a byte order mark and converts CRLF line endings to LF, in case the file was saved by a
- * text editor. Returns `bytes` itself if nothing changed.
- */
-function normalizeEditorChanges(bytes: Bytes): Bytes {
-  const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
-  const withoutBom = stripBom(buffer);
-  const end = withoutBom.indexOf(lineFeed);
-  if (withoutBom[end - 1] !== carriageReturn) return withoutBom === buffer ? bytes : withoutBom;
-  return Buffer.from(withoutBom.toString("latin1").replaceAll("\r\n", "\n"), "latin1");
 }

@@ -6,7 +6,6 @@ import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { findCorruptFileBackupPath } from "../../system/files/quarantine.js";
 import { readFileBytes } from "../../system/files/read-text.js";
 import { replaceFile } from "../../system/files/replace-file.js";
-import { stripBom } from "../../system/files/text-encoding.js";
 import { BackgroundWriter, type WriteBatch } from "../../system/output/background-writer.js";
 import { type OutputFile, openOutputFile, writeAllBytes } from "../../system/output/output-file.js";
 import {
@@ -143,7 +142,7 @@ export function readJournal(
   let text: string;
   try {
     const exists = statSync(path, { throwIfNoEntry: false }) !== undefined;
-    text = exists ? stripBom(readFileBytes(path, maxJournalBytes)).toString("utf8") : "";
+    text = exists ? new TextDecoder().decode(readFileBytes(path, maxJournalBytes)) : "";
   } catch (error) {
     const reason = describeSystemError(requireUnwritable(path, error));
     log.error({ path, reason }, "failed to read handler journal; runs will not be persisted");

@@ -23,7 +23,7 @@ export interface MarkerOptions {
 /** Returns the name in each begin marker, which is empty for an unnamed one. Never throws. */
 export function listBlockNames(text: string): readonly string[] {
   return Array.from(
-    text.matchAll(/^[ \t]*# gossipd begin\b[ \t]*(\S*)/gm),
+    text.matchAll(/^\ufeff?[ \t]*# gossipd begin\b[ \t]*(\S*)/gm),
     ([, name = ""]) => name,
   );
 }
@@ -125,8 +125,12 @@ interface MarkerPair {
   readonly end: Marker;
 }
 
-/** Matches each marker with its line ending. Unlike for `^` and `$`, only "\n" ends a line. */
-const markerLines = /(?<=^|\n)([ \t]*)# gossipd (begin|end)(?:[ \t]+(\S+))?[ \t]*(?:\r?\n|$)/g;
+/**
+ * Matches each marker with its line ending. Unlike for `^` and `$`, only "\n" ends a line. The first
+ * line may follow a byte order mark.
+ */
+const markerLines =
+  /(?<=^\ufeff?|\n)([ \t]*)# gossipd (begin|end)(?:[ \t]+(\S+))?[ \t]*(?:\r?\n|$)/g;
 
 /** Yields the markers in `text` without splitting it, because a file can be megabytes long. */
 function* scanMarkers(text: string): Generator<Marker> {
@@ -202,6 +206,8 @@ function locateBlocks(
   });
   const missing = unnamed ? [] : pools.filter((name) => !pairsByName.has(name));
   if (missing.length > 0) {
+    if (text.includes("\0"))
+      throw new OperatorError(`${file}: unsupported text encoding; save it as UTF-8`);
     const pairs = missing.map((name) => quoteMarkers(name).join(" and "));
     throw new OperatorError(
       `${file} has no managed block for ${missing.join(", ")}; add the lines ${pairs.join(", then ")} where the server list should be inserted`,

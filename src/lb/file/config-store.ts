@@ -4,13 +4,9 @@ import { isDeepStrictEqual } from "node:util";
 import { assert, OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { getErrnoCode, ignoreMissingFile } from "../../base/system-errors.js";
-import {
-  decodeFileLossless,
-  encodeFileText,
-  type FileEncoding,
-} from "../../system/files/text-encoding.js";
 import { overwrite, requiresInPlaceWrite } from "../../system/files/write-in-place.js";
 import { withWriteSlot } from "../../system/files/write-slots.js";
+import { decodeText, encodeText } from "../../wire/text.js";
 import { BackupRing } from "./backup-ring.js";
 import {
   type FileSystemOps,
@@ -53,7 +49,8 @@ interface StagedFile {
 
 /**
  * Crash-safe storage for one configuration file. The file always holds either the complete old or
- * the complete new contents, and earlier versions are backed up.
+ * the complete new contents, and earlier versions are backed up. Bytes that are not valid UTF-8
+ * are preserved.
  *
  * The file is replaced atomically, following symlinks and preserving owner and mode. Where that is
  * impossible, such as for a single file that is bind-mounted into a container, it is overwritten in
@@ -80,8 +77,6 @@ export class ConfigStore {
    * them.
    */
   #lastWritten: Buffer | undefined;
-  /** Encoding detected at the last read, which writes preserve. */
-  #encoding: FileEncoding = "utf8";
 
   private constructor(options: ConfigStoreOptions) {
     const { backups, directory, disk = nodeFileSystem, file, log } = options;
@@ -122,8 +117,7 @@ export class ConfigStore {
       const stamp = await this.#readStamp(target);
       this.#lastRead = await this.#readFinished(target);
       if (this.#lastRead === undefined) return undefined;
-      const { text, encoding } = decodeFileLossless(this.#lastRead);
-      this.#encoding = encoding;
+      const text = decodeText(this.#lastRead);
       this.#cache = { stamp, bytes: this.#lastRead, text };
       return text;
     } catch (error) {
@@ -137,7 +131,7 @@ export class ConfigStore {
    * the state directory is used instead.
    */
   async stage(text: string): Promise<string> {
-    const bytes = encodeFileText({ text, encoding: this.#encoding });
+    const bytes = Buffer.from(encodeText(text));
     try {
       const target = await this.#resolveTarget();
       const owner = await this.#disk.stat(target).catch(ignoreMissingFile);
@@ -222,7 +216,7 @@ export class ConfigStore {
   /** Returns the last known good contents, which may come from an earlier run. */
   lastGood(): string | undefined {
     const good = this.#ring.lastGood;
-    return good === undefined ? undefined : decodeFileLossless(good).text;
+    return good === undefined ? undefined : decodeText(good);
   }
 
   /**
@@ -240,12 +234,11 @@ export class ConfigStore {
     try {
       const target = await this.#resolveTarget();
       const before = await this.#readFinished(target);
-      const good = decodeFileLossless(bytes);
-      const onDisk = before === undefined ? undefined : decodeFileLossless(before);
+      const good = decodeText(bytes);
+      const onDisk = before === undefined ? undefined : decodeText(before);
       this.#lastRead = before;
-      const text = onDisk === undefined ? good.text : merge(onDisk.text, good.text);
-      this.#encoding = (text === good.text ? good : (onDisk ?? good)).encoding;
-      if (text === onDisk?.text) return text;
+      const text = onDisk === undefined ? good : merge(onDisk, good);
+      if (text === onDisk) return text;
       if (before !== undefined && !isDeepStrictEqual(before, this.#lastWritten))
         await this.#ring.backUp(before);
       await this.stage(text);

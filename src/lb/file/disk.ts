@@ -9,8 +9,8 @@ import {
   ignoreMissingFile,
   isUnwritableError,
 } from "../../base/system-errors.js";
-import { decodeFileLossless } from "../../system/files/text-encoding.js";
 import { withWriteSlot } from "../../system/files/write-slots.js";
+import { decodeText } from "../../wire/text.js";
 
 /**
  * The file system operations that the load balancer uses, injectable so that tests can make each
@@ -205,7 +205,7 @@ export class CachedFile {
       this.#stamp = stamp;
       // A copy can preserve the source's mtime, but not its ctime.
       const modified = Math.max(stats.mtimeMs, stats.ctimeMs);
-      this.#snapshot = bytes && { text: decodeFileLossless(bytes).text, modified };
+      this.#snapshot = bytes && { text: decodeText(bytes), modified };
       return this.#snapshot;
     } catch (error) {
       this.#stamp = undefined;

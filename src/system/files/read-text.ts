@@ -1,10 +1,10 @@
+import { isUtf8 } from "node:buffer";
 import { closeSync, constants, fstatSync, openSync, readSync, statSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { OperatorError } from "../../base/errors.js";
 import { formatSystemError, getErrnoCode } from "../../base/system-errors.js";
 import { getPathKind, trySyscall } from "../paths.js";
 import { readPipe } from "./read-pipe.js";
-import { decodeFileLossless, decodeFileText } from "./text-encoding.js";
 
 /**
  * Default maximum size of an input file. Hand-written files are far smaller, and a synchronous read
@@ -64,14 +64,17 @@ async function readPipeAgain(path: string): Promise<Buffer> {
 }
 
 /**
- * Reads one of gossipd's input files, which may be a pipe. See {@link decodeFileText} for the
- * accepted encodings.
+ * Reads one of gossipd's input files, which may be a pipe. It must be UTF-8, with or without a byte
+ * order mark.
  *
  * Throws {@link OperatorError} with the reason but without the path. Its `cause` is the system
  * error, if any.
  */
 export function readTextFile(path: string, maxBytes = defaultMaxBytes): string {
-  return decodeFileText(readFileBytes(path, maxBytes));
+  const bytes = readFileBytes(path, maxBytes);
+  // ASCII text that was saved as UTF-16 is also valid UTF-8, but half of its bytes are NUL.
+  if (isUtf8(bytes) && !bytes.includes(0)) return new TextDecoder().decode(bytes);
+  throw new OperatorError("unsupported text encoding; save it as UTF-8");
 }
 
 /** Like {@link readTextFile}, but returns undefined if the file does not exist. */
@@ -85,7 +88,7 @@ export function readTextFileIfExists(path: string, maxBytes = defaultMaxBytes): 
 }
 
 /**
- * Reads another program's text file in any encoding, such as a proxy's configuration or PID file.
+ * Reads another program's text file, such as a proxy's configuration. Invalid UTF-8 becomes U+FFFD.
  * Rejects with the underlying system error, or with {@link OperatorError} if the file is too large
  * or is not a regular file.
  */
@@ -99,7 +102,7 @@ export async function readTextAnyEncoding(
     const stats = await file.stat();
     if (!stats.isFile()) throw new OperatorError("not a regular file");
     if (stats.size > maxBytes) throw fileTooLargeError(maxBytes);
-    return decodeFileLossless(await file.readFile()).text;
+    return new TextDecoder().decode(await file.readFile());
   } finally {
     await file.close();
   }
@@ -107,9 +110,13 @@ export async function readTextAnyEncoding(
 
 /** A synchronous {@link readTextAnyEncoding}, which throws in the same way as {@link readTextFile}. */
 export function readRegularFile(path: string, maxBytes = maxProxyConfigBytes): string {
-  // Reading a FIFO would block.
+  rejectSpecialFile(path);
+  return new TextDecoder().decode(readFileBytes(path, maxBytes));
+}
+
+/** Throws {@link OperatorError} for a FIFO or a device, because reading one could block. */
+export function rejectSpecialFile(path: string): void {
   if (getPathKind(path) === "other") throw new OperatorError("not a regular file");
-  return decodeFileLossless(readFileBytes(path, maxBytes)).text;
 }
 
 /** Calls `use` with the file descriptor and closes it afterwards, even if `use` throws. */

@@ -18,8 +18,6 @@ const lb =
 const encodings = fc.constantFrom(
   (text: string) => Buffer.from(text),
   (text: string) => Buffer.from(`\ufeff${text}`),
-  (text: string) => Buffer.from(`\ufeff${text}`, "utf16le"),
-  (text: string) => Buffer.from(`\ufeff${text}`, "utf16le").swap16(),
 );
 const lineEnds = fc.constantFrom("\n", "\r\n");
 /** Trailing whitespace to append to a file. */
@@ -72,8 +70,14 @@ describe.for(readers)("text encodings of the $file", ({ file, read, text }) => {
 
   // The journal is written by the agent, so it has no hint about encodings.
   if (file === "handler journal") return;
-  test("rejects UTF-16 without a byte order mark and suggests UTF-8", () => {
-    const path = writeTempFile(Buffer.from(text, "utf16le"));
-    expect(() => read(path)).toThrow(/UTF-16 without a byte-order mark; save it as UTF-8/);
+  test.for([
+    ["UTF-16LE", Buffer.from(`\ufeff${text}`, "utf16le")],
+    ["UTF-16BE", Buffer.from(`\ufeff${text}`, "utf16le").swap16()],
+    ["UTF-16 without a byte order mark", Buffer.from(text, "utf16le")],
+    ["Latin-1", Buffer.from(text.replace('"', '"ü'), "latin1")],
+  ] as const)("rejects %s with the file's name and suggests UTF-8", ([, bytes]) => {
+    const path = writeTempFile(bytes);
+    expect(() => read(path)).toThrow(path);
+    expect(() => read(path)).toThrow(/: unsupported text encoding; save it as UTF-8$/);
   });
 });

@@ -286,16 +286,16 @@ test("backs up a corrupt file and recovers its readable records", async () => {
   ]);
 });
 
-test("reads a UTF-16 snapshot with CRLF line endings, backs it up and rewrites it in the standard format", async () => {
-  const edited = Buffer.from("\ufeffalive: a 10.0.1.1:7946\r\nclock: 7\r\n", "utf16le");
-  const snapshot = await openInMemory(new MemoryDisk({ [path]: edited }));
-  expect(snapshot.recovered.state).toMatchObject({ clock: 7 });
-  await snapshot.add(clock(8));
-  expect(snapshot.text).toBe(
-    "event-clock: 0\nalive: a 10.0.1.1:7946\nclock: 7\nquery-clock: 0\nclock: 8\n",
-  );
-  expect(snapshot.log.messagesAt("warn")).toEqual(["saved a backup of the corrupt snapshot"]);
-});
+test.for(["utf8", "utf16le"] as const)(
+  "backs up a snapshot that an editor saved as %s with CRLF line endings, and starts a new one",
+  async (encoding) => {
+    const edited = Buffer.from("\ufeffalive: a 10.0.1.1:7946\r\nclock: 7\r\n", encoding);
+    const snapshot = await openInMemory(new MemoryDisk({ [path]: edited }));
+    await snapshot.add(clock(8));
+    expect(snapshot.text).toBe("event-clock: 0\nclock: 0\nquery-clock: 0\nclock: 8\n");
+    expect(snapshot.disk.text(`${path}.unreadable-1`)).toBe(edited.toString("latin1"));
+  },
+);
 
 test("logs only the first 200 characters of an unrecognized line", async () => {
   const snapshot = await openInMemory(new MemoryDisk({ [path]: `${"x".repeat(100_000)}\n` }));

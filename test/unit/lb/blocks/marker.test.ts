@@ -41,6 +41,20 @@ backend api
 \t# gossipd end api`);
 });
 
+test("finds a marker directly after a byte order mark and keeps the mark", () => {
+  const text = "\ufeff# gossipd begin web\n# gossipd end web\n";
+  expect(replaceManagedBlocks(text, new Map([["web", ["a"]]]))).toBe(
+    "\ufeff# gossipd begin web\na\n# gossipd end web\n",
+  );
+});
+
+test("asks for UTF-8 instead of markers if the file was saved as UTF-16", () => {
+  const text = Buffer.from(file, "utf16le").toString();
+  expect(() => findManagedBlocks(text, ["web"], { file: "Caddyfile" })).toThrow(
+    "Caddyfile: unsupported text encoding; save it as UTF-8",
+  );
+});
+
 test("uses the line ending of the begin marker for new lines", () => {
   const text = "a\r\n  # gossipd begin\r\n  x\n  # gossipd end\r\n\rb\n";
   expect(replaceManagedBlocks(text, new Map([["web", ["y"]]]))).toBe(

@@ -54,6 +54,16 @@ async function renderError(
   return (error as OperatorError).message.replace(/\/\S*\/gossipd-test-[^/]+\//, "");
 }
 
+test("drops a template's byte order mark, which a proxy would reject", async () => {
+  expect(await render("\ufeffglobal\r\n")).toBe("global\r\n");
+});
+
+test("rejects a template that was saved as UTF-16", async () => {
+  expect(await renderError(Buffer.from("global\n", "utf16le").toString())).toBe(
+    "cannot read template t.liquid: unsupported text encoding; save it as UTF-8",
+  );
+});
+
 test("exposes the pools, servers, addresses and version to the template", async () => {
   const text = `{% for pool in pools -%}
 backend {{ pool.name }}
@@ -164,7 +174,7 @@ describe("output validation", () => {
     ["server a,b:80;\n", "an invalid address"],
     ["server undefined:80;\n", "an undefined value"],
     ["timeout [object Object]\n", "an undefined value"],
-    ["a\u0000b\n", "a control character"],
+    ["a\u0001b\n", "a control character"],
     ["a\u001b[2Jb\n", "a control character"],
     ["a\u2028b\n", "a control character"],
     ["a\rb\n", "a control character"],

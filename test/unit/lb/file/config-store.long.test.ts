@@ -76,12 +76,15 @@ test("replaces the file atomically, preserves owner and mode, and leaves no temp
   expect(readdirSync(join(file, ".."))).toEqual(["proxy.cfg"]);
 });
 
-test("preserves a byte order mark on disk but omits it from the returned text", async () => {
-  const { file, open } = createFixture("\ufeffZürich\r\n");
+test.for([
+  ["a byte order mark", Buffer.from("\ufeffZürich\r\n")],
+  ["Latin-1", Buffer.from("Zürich\r\n", "latin1")],
+] as const)("preserves the bytes of a file with %s, and adds text as UTF-8", async ([, bytes]) => {
+  const { file, open } = createFixture();
+  writeFileSync(file, bytes);
   const store = await open();
-  expect(await store.read()).toBe("Zürich\r\n");
-  await replace(store, "Zürich\r\nnew\r\n");
-  expect(readFileSync(file)).toEqual(Buffer.from("\ufeffZürich\r\nnew\r\n"));
+  await replace(store, `${await store.read()}日本 💀\r\n`);
+  expect(readFileSync(file)).toEqual(Buffer.concat([bytes, Buffer.from("日本 💀\r\n")]));
 });
 
 test("creates a missing file with mode 0600", async () => {
