@@ -6,6 +6,7 @@ import {
   listDeclaredServers,
   listSectionServers,
 } from "../../lb/drivers/haproxy/config/declared-servers.js";
+import { listProvenSlots } from "../../lb/drivers/haproxy/config/migrate.js";
 import {
   type ConfigSection,
   ParsedHaproxyConfig,
@@ -86,7 +87,8 @@ function listOtherGroups(watcher: HaproxyLaunchWatcher, own: string): readonly C
 }
 
 function selectGeneratedLines(block: readonly string[]): readonly string[] {
-  const names = new Set(listOwnLines(block, parseBlockRecord(block)).map(({ name }) => name));
+  const owns = parseBlockRecord(block)?.owns ?? listProvenSlots(block);
+  const names = new Set(listOwnLines(block, owns).map(({ name }) => name));
   return block.filter((line) => names.has(parseServerLine(line)?.name ?? ""));
 }
 

@@ -1,7 +1,6 @@
 import { getServerKey } from "../../base/cluster/pool-handlers.js";
 import type { DesiredPool, DesiredServer } from "./desired-state.js";
 import type { LiveServer } from "./live-state.js";
-import type { WrittenServer } from "./unrecorded-lines.js";
 import { chooseWeightFactor } from "./weight-factor.js";
 
 // The policy, the status and templates use nominal weights, where a member without a weight tag has
@@ -71,44 +70,6 @@ export function scalePoolWeights(pool: DesiredPool, context: WeightContext): Sca
       return nominal?.weight ?? Math.round((live.weight * divisor) / base);
     },
   };
-}
-
-/**
- * Returns the {@link WeightContext.keptWeight} that reproduces the most `written` weights, or
- * undefined if today's default does. Version 0.1 wrote nominal weights. If it may have written the
- * lines, that reading wins a tie, because it never rescales the members when another one joins.
- */
-export function inferKeptWeight(
-  pool: DesiredPool,
-  context: WeightContext,
-  written: readonly WrittenServer[],
-  mayBeNominal: boolean,
-): number | undefined {
-  if (context.settings.weight !== undefined) return undefined;
-  // A weight of 0 is the same on every scale.
-  const weights = new Map(written.map((line) => [getServerKey(line), line.weight || undefined]));
-  const units = pool.servers.flatMap((server) => {
-    const weight = weights.get(getServerKey(server));
-    return weight && server.weight ? Math.round((weight * defaultWeight) / server.weight) : [];
-  });
-  if (units.length === 0) {
-    const isNominal = mayBeNominal && written.some(({ weight }) => weight === defaultWeight);
-    return isNominal ? defaultWeight : undefined;
-  }
-  // The written weights may include a scaling factor.
-  const factors = Array.from({ length: defaultWeight }, (_, index) => index + 1);
-  const bases = [...new Set(units)].flatMap((unit) => factors.map((factor) => unit / factor));
-  const candidates = new Set([
-    ...(mayBeNominal ? [defaultWeight] : []),
-    undefined,
-    ...bases.filter((base) => Number.isInteger(base) && base > 0),
-  ]);
-  const scored = [...candidates].map((keptWeight) => {
-    const { servers } = scalePoolWeights(pool, { ...context, keptWeight }).pool;
-    const matches = servers.filter((server) => weights.get(getServerKey(server)) === server.weight);
-    return { keptWeight, score: matches.length };
-  });
-  return scored.reduce((best, next) => (next.score > best.score ? next : best)).keptWeight;
 }
 
 /**

@@ -1,5 +1,4 @@
-import { isDeepStrictEqual } from "node:util";
-import { formatHostPort, normalizeIp } from "../../../base/cluster/address.js";
+import { normalizeIp } from "../../../base/cluster/address.js";
 import { formatBlockRecord, parseBlockRecord } from "../../blocks/block-record.js";
 import { readTrimmedBlocks } from "../../blocks/marker.js";
 import type { BalancerConfig, GenericProxyConfig } from "../../config/config.js";
@@ -14,6 +13,8 @@ import type { FileRouting, FileServer } from "../../model/live-state.js";
 import { computeShortHash } from "../../model/text-hash.js";
 import { defaultWeight } from "../../model/weights.js";
 import { toLiveServer } from "../shared/loaded-servers.js";
+import { compileLineFormat, expandLineFormat } from "./line-format.js";
+import { inferOwnership } from "./migrate.js";
 
 /**
  * Renders and recognises the server lines of a `command` balancer.
@@ -97,10 +98,10 @@ export class CommandBlockLines {
   ): readonly StaticServer[] {
     const record = parseBlockRecord(block);
     const [owned, adopted] = [new Set(record?.owns), new Set(record?.adopted)];
-    const generated = this.#recognizeLines(block, record ? [] : members);
+    const generated = record ? undefined : inferOwnership(block, members, this.#command.line);
     return block.flatMap((line): StaticServer | [] => {
       if (!this.#isServer(line) || owned.has(hashLine(line))) return [];
-      const member = generated.get(line);
+      const member = generated?.get(line);
       if (member !== undefined)
         return { line, host: member.ip, port: member.port, options: "", origin: "generated" };
       const server = { line, ...findAddress(line), options: "" };
@@ -138,27 +139,6 @@ export class CommandBlockLines {
     return [...lines, ...formatBlockRecord(record)];
   }
 
-  /**
-   * Returns the lines that an earlier release, which left no record, has generated for `members`.
-   * It wrote them in the order of the members.
-   */
-  #recognizeLines(
-    block: readonly string[],
-    members: readonly DesiredServer[],
-  ): ReadonlyMap<string, DesiredServer> {
-    const present = new Set(block);
-    const found = new Map(
-      members
-        .map((member) => [expandLineFormat(this.#command.line, member).trim(), member] as const)
-        .filter(([line]) => present.has(line)),
-    );
-    const isInOrder = isDeepStrictEqual(
-      [...found.keys()],
-      block.filter((line) => found.has(line)),
-    );
-    return isInOrder ? found : new Map();
-  }
-
   #isServer(line: string): boolean {
     return !/^(#|\/\/|$)/.test(line) && line !== this.#command.emptyLine.trim();
   }
@@ -173,24 +153,6 @@ export class CommandBlockLines {
 
 function hashLine(line: string): string {
   return computeShortHash(line.trim()).slice(0, 8);
-}
-
-function expandLineFormat(line: string, { node, ip, port, weight }: DesiredServer): string {
-  const h = formatHostPort(ip, port);
-  const values: Record<string, unknown> = { n: node, a: ip, p: port, w: weight, h, "%": "%" };
-  return line.replace(/%([napwh%])/g, (_, letter: string) => String(values[letter]));
-}
-
-/** Returns a pattern for the results of {@link expandLineFormat}, with a group per placeholder. */
-function compileLineFormat(format: string): RegExp {
-  const seen = new Set<string>();
-  const source = format.trim().replace(/%([napwh%])|\W/g, (text, letter?: string) => {
-    if (letter === undefined || letter === "%") return `\\${text[0]}`;
-    if (seen.has(letter)) return `\\k<${letter}>`;
-    seen.add(letter);
-    return `(?<${letter}>${"pw".includes(letter) ? "\\d" : "\\S"}+)`;
-  });
-  return new RegExp(`^${source}$`);
 }
 
 /** Returns the first `HOST:PORT` in a line, or else its first IPv4 address. */

@@ -1,16 +1,14 @@
-import { formatHostPort } from "../../../base/cluster/address.js";
-import { getServerKey } from "../../../base/cluster/pool-handlers.js";
-import { compareStrings } from "../../../base/text/compare-strings.js";
 import { formatBlockRecord, isRecordLine, parseBlockRecord } from "../../blocks/block-record.js";
-import type { BalancerConfig, PoolConfig } from "../../config/config.js";
+import type { BalancerConfig } from "../../config/config.js";
 import { findPoolConfig, getServiceName } from "../../config/service-pools.js";
 import { type DesiredPool, receivesTraffic, type StaticServer } from "../../model/desired-state.js";
-import { matchLinesToMembers, type WrittenServer } from "../../model/unrecorded-lines.js";
-import type { EarlierLines, PoolScaler } from "../shared/pool-scaler.js";
+import type { PoolScaler } from "../shared/pool-scaler.js";
 import type { Directive } from "./config-parser.js";
+import { inferDefaults, inferOwnership, type PoolSettings } from "./migrate.js";
 import { renderUpstreamLines } from "./pool-lines.js";
 import {
   getCommentNode,
+  getSharedOptions,
   isMemberLine,
   parseServerLines,
   parseWeight,
@@ -18,12 +16,6 @@ import {
   splitOptions,
 } from "./server-lines.js";
 import { findNeighbours } from "./upstreams.js";
-
-// Releases before 0.3 wrote no block record. Version 0.2 marked its lines, but kept the list of
-// adopted ones in the state directory. Version 0.1 did not mark them, so they cannot be told from
-// hand-written lines and are static until the members that they name claim them.
-
-type PoolSettings = Pick<PoolConfig, "serverOptions" | "weightTag">;
 
 interface PoolBlockRequest {
   readonly config: BalancerConfig;
@@ -36,9 +28,6 @@ interface PoolBlockRequest {
 
 /** nginx has no limit on weights. This one only keeps their sum far from overflowing. */
 const maxWeight = 1_000_000;
-
-/** The options that version 0.1 wrote if the pool had no `server_options`. */
-const firstDefaultOptions: readonly string[] = ["max_fails=1", "fail_timeout=2s"];
 
 /** Renders a pool's managed block, with its record. */
 export function renderPoolBlock(pool: DesiredPool, request: PoolBlockRequest): readonly string[] {
@@ -54,8 +43,7 @@ export function renderPoolBlock(pool: DesiredPool, request: PoolBlockRequest): r
     implicitWeight: 1,
     maxWeight,
     parseWeight: parseOptionsWeight,
-    firstOptions: firstDefaultOptions,
-    readEarlierLines: () => readEarlierLines(current, pool, serverOptions),
+    migrate: (context, store) => inferDefaults(current, pool, serverOptions, context, store),
     select: ({ options }) => (serverOptions === "" ? { options } : {}),
   });
   // A template writes the whole file, so no present line is preserved.
@@ -83,29 +71,21 @@ export function listStaticServers(
   pool: DesiredPool | undefined,
   settings: PoolSettings = { weightTag: "", serverOptions: undefined },
 ): readonly StaticServer[] {
-  const record = parseBlockRecord(block);
+  const record = parseBlockRecord(block) ?? (pool && inferOwnership(block, pool, settings));
   const lines = parseServerLines(block);
-  const own = lines.filter(isMemberLine);
-  const unrecorded = record === undefined ? pool : undefined;
-  const first = listFirstFormatLines(lines, settings.serverOptions).map(toWrittenServer);
-  const generated = unrecorded ? matchLinesToMembers(first, unrecorded, settings.weightTag) : [];
-  const generatedLines = new Set(generated.map(({ source }) => source));
+  const owned = new Set(record?.owns);
   const statics = lines
     .filter((line) => !isMemberLine(line))
-    .map((line): StaticServer => {
-      const { host, port, options } = line;
-      const server = { line: line.line, host, port, options: options.join(" ") };
-      return generatedLines.has(line) ? { ...server, origin: "generated" } : server;
+    .map(({ host, line, options, port }): StaticServer => {
+      const server = { line, host, port, options: options.join(" ") };
+      return owned.has(line) ? { ...server, origin: "generated" } : server;
     });
   // The weight that each adopted line had, by member. It is empty if the line had none.
-  const weights = new Map<string | undefined, string>(
+  const weights = new Map(
     record?.adopted.map((item) => [item.split("/")[0], item.split("/")[1] ?? ""]),
   );
-  if (unrecorded && hasAdoptedLines(own, unrecorded, settings)) {
-    for (const line of own) weights.set(getCommentNode(line), `${toWrittenServer(line).weight}`);
-  }
-  const adopted = own.flatMap((line) => {
-    const weight = weights.get(getCommentNode(line));
+  const adopted = lines.filter(isMemberLine).flatMap((line) => {
+    const weight = weights.get(getCommentNode(line) ?? "");
     return weight === undefined ? [] : restoreAdoptedLine(line, weight, settings.serverOptions);
   });
   return [...statics, ...adopted];
@@ -121,77 +101,4 @@ function restoreAdoptedLine(line: ServerLine, weight: string, serverOptions = ""
   ];
   const text = `server ${[address, ...options].join(" ")};`;
   return { line: text, host, port, options: options.join(" "), origin: "adopted" };
-}
-
-/** Describes the lines that an earlier release has generated in a block, if there are any. */
-function readEarlierLines(
-  block: readonly string[],
-  pool: DesiredPool,
-  serverOptions: string,
-): EarlierLines | undefined {
-  const lines = parseServerLines(block);
-  const handWritten = new Set([
-    ...(pool.staticServers ?? []).map(({ line }) => line),
-    ...pool.servers.map(({ inheritedLine }) => inheritedLine),
-  ]);
-  const first = listFirstFormatLines(lines, serverOptions).filter(
-    ({ line }) => !handWritten.has(line),
-  );
-  const written = [...first, ...lines.filter(isMemberLine)].map(toWrittenServer);
-  if (written.length === 0) return undefined;
-  const hasFirstOptions = first.map(getSharedOptions).includes(firstDefaultOptions.join(" "));
-  const options = hasFirstOptions ? firstDefaultOptions : undefined;
-  return { written, mayBeNominal: first.length > 0, options };
-}
-
-/** Returns the unmarked lines that have the format of version 0.1 and are in its order. */
-function listFirstFormatLines(lines: readonly ServerLine[], serverOptions = ""): ServerLine[] {
-  const formats = [firstDefaultOptions, splitOptions(serverOptions)].map((all) => all.join(" "));
-  const matching = lines.filter((line) => {
-    const options = getSharedOptions(line);
-    return !isMemberLine(line) && isRegular(line) && options !== "" && formats.includes(options);
-  });
-  return isSortedByNode(matching) ? matching : [];
-}
-
-/**
- * Returns true if the member lines of version 0.2 differ in a way that only adoption explains: in
- * their weights, their options or their order.
- */
-function hasAdoptedLines(
-  lines: readonly ServerLine[],
-  pool: DesiredPool,
-  { serverOptions = "", weightTag }: PoolSettings,
-): boolean {
-  const options = new Set(lines.map(getSharedOptions));
-  if (serverOptions !== "") options.add(splitOptions(serverOptions).join(" "));
-  const members = new Set(pool.servers.map(getServerKey));
-  const known = lines.map(toWrittenServer).filter((line) => members.has(getServerKey(line)));
-  return (
-    options.size > 1 ||
-    !lines.every(isRegular) ||
-    !isSortedByNode(lines) ||
-    matchLinesToMembers(known, pool, weightTag).length < known.length
-  );
-}
-
-function toWrittenServer(line: ServerLine): WrittenServer & { readonly source: ServerLine } {
-  const { host: ip = "", port = 0, options } = line;
-  return { node: getCommentNode(line), ip, port, weight: parseWeight(options) ?? 1, source: line };
-}
-
-/** Returns the options that follow the weight. */
-function getSharedOptions({ options }: ServerLine): string {
-  return options.join(" ").replace(/^weight=\d+ ?/, "");
-}
-
-/** Whether the line names a member, and has an address in the form that gossipd generates. */
-function isRegular(line: ServerLine): boolean {
-  const { node, ip, port } = toWrittenServer(line);
-  return node !== undefined && line.address === formatHostPort(ip, port);
-}
-
-function isSortedByNode(lines: readonly ServerLine[]): boolean {
-  const nodes = lines.map((line) => getCommentNode(line) ?? "");
-  return nodes.every((node, index) => compareStrings(nodes[index - 1] ?? "", node) <= 0);
 }

@@ -100,6 +100,11 @@ export function splitOptions(options: string): readonly string[] {
   return options.split(/\s+/).filter((option) => option !== "");
 }
 
+/** Returns the options that follow the weight. */
+export function getSharedOptions({ options }: ServerLine): string {
+  return options.join(" ").replace(/^weight=\d+ ?/, "");
+}
+
 /** Whether the line is marked as one that gossipd wrote for a member. */
 export function isMemberLine({ comment }: ServerLine): boolean {
   return comment.endsWith(ownLineSuffix);

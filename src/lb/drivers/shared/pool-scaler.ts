@@ -1,4 +1,3 @@
-import { isStringArray } from "../../../base/json/json-object.js";
 import {
   type BlockRecord,
   formatBlockRecord,
@@ -10,37 +9,24 @@ import { findPoolConfig, getServiceName } from "../../config/service-pools.js";
 import type { DesiredPool } from "../../model/desired-state.js";
 import type { LiveServer } from "../../model/live-state.js";
 import type { StateStore } from "../../model/state-store.js";
-import type { WrittenServer } from "../../model/unrecorded-lines.js";
 import {
   defaultWeight,
-  inferKeptWeight,
   type ScaledPool,
   scalePoolWeights,
   type WeightContext,
 } from "../../model/weights.js";
-import { getAdoptionRecordKey } from "../../policy/adoption-record.js";
 
-// An upgrade leaves a pool as the previous release left it, so new defaults apply only to new pools.
-// The drivers infer the defaults of an existing pool from its lines, and write them to the block's
-// record. The state directory has a copy for the one case in which the block says nothing: it is
-// empty, for example because configuration management has reinstalled the file.
-
-/** What the lines that an earlier release has generated show about its defaults. */
-export interface EarlierLines extends Omit<KeptDefaults, "weight"> {
-  readonly written: readonly WrittenServer[];
-  /** Whether the lines may be from version 0.1, which wrote nominal weights. */
-  readonly mayBeNominal: boolean;
-}
+// A block's record can hold defaults that the pool keeps, because today's would move its traffic.
+// The state directory has a copy for the one case in which the block says nothing: it is empty, for
+// example because configuration management has reinstalled the file.
 
 /** What a driver knows about one pool's block and the backend or upstream around it. */
 interface BlockFacts extends Omit<WeightContext, "settings" | "keptWeight"> {
   readonly record: BlockRecord | undefined;
   /** Whether another pool is in the same backend or upstream. */
   readonly hasOtherPools: boolean;
-  /** The options that version 0.1 wrote by default. */
-  readonly firstOptions?: readonly string[];
-  /** Reads a block without a record. Returns undefined if it has no generated lines. */
-  readEarlierLines(): EarlierLines | undefined;
+  /** Infers the defaults of a block without a record, from its lines or the saved state. */
+  migrate(context: WeightContext, store: StateStore): KeptDefaults;
   /** Returns those of the driver's own defaults that still apply. */
   select(found: KeptDefaults): KeptDefaults;
 }
@@ -66,20 +52,9 @@ export class PoolScaler {
     // Scaling each of several pools in one backend would change their shares of the traffic.
     const fixedWeight = weight ?? (block.hasOtherPools ? defaultWeight : undefined);
     const context = { ...block, settings: { weight: fixedWeight, weightTag } };
-    const inferDefaults = (): KeptDefaults => {
-      const firstDefaults = { weight: defaultWeight, options: block.firstOptions };
-      const recalled = recallKeptDefaults(this.#store, pool.name, firstDefaults);
-      const lines = block.readEarlierLines();
-      if (lines === undefined) return recalled;
-      if (lines.written.length === 0) return { ...lines, weight: recalled.weight };
-      return {
-        ...lines,
-        weight: inferKeptWeight(pool, context, lines.written, lines.mayBeNominal),
-      };
-    };
     // Services came with today's defaults.
     const isService = getServiceName(this.#config, pool.name) !== undefined;
-    const found = block.record?.kept ?? (isService ? {} : inferDefaults());
+    const found = block.record?.kept ?? (isService ? {} : block.migrate(context, this.#store));
     const kept = {
       weight: weight === undefined ? found.weight : undefined,
       ...block.select(found),
@@ -106,24 +81,10 @@ export class PoolScaler {
   }
 }
 
-/**
- * Returns the defaults that a pool keeps if its block has neither a record nor generated lines.
- * `firstDefaults` are those of version 0.1.
- */
-export function recallKeptDefaults(
-  store: StateStore,
-  pool: string,
-  firstDefaults: KeptDefaults,
-): KeptDefaults {
+/** Returns the saved copy of a pool's kept defaults, if there is one. */
+export function readSavedDefaults(store: StateStore, pool: string): KeptDefaults | undefined {
   const stored = store.read(getKey(pool));
-  if (typeof stored === "string") return parseBlockRecord([stored])?.kept ?? {};
-  // Version 0.1 stored no adoption records, and listed the pools that it had written as "taken".
-  const taken = store.read("taken");
-  const isFromFirstVersion =
-    isStringArray(taken) &&
-    taken.includes(pool) &&
-    store.read(getAdoptionRecordKey(pool)) === undefined;
-  return isFromFirstVersion ? firstDefaults : {};
+  return typeof stored === "string" ? (parseBlockRecord([stored])?.kept ?? {}) : undefined;
 }
 
 function getKey(pool: string): string {

@@ -24,15 +24,11 @@ import {
   type PoolLocation,
 } from "../config/parsed-config.js";
 import { isGeneratedText, type ServerLine } from "../config/server-lines.js";
-import {
-  isHandWritten,
-  listBlockEntries,
-  listStaticServers,
-  recognizeSlots,
-} from "./block-entries.js";
+import { isHandWritten, listBlockEntries, listStaticServers } from "./block-entries.js";
 import { detectPoolTransport, parseCheckTransport } from "./check-transport.js";
 import { stripRuntimeSettingsFromConfig } from "./config-shape.js";
 import type { LineModeSelector } from "./line-mode.js";
+import { inferOwnership } from "./migrate.js";
 import { type PoolBlockRequest, renderPoolBlock } from "./pool-block.js";
 import { replaceServiceBlocks, requireServiceBlocks } from "./service-blocks.js";
 import { resolveServerOptions } from "./shared-options.js";
@@ -223,10 +219,11 @@ export class HaproxyConfigRenderer {
     const desired = new Map(pools.map((pool) => [pool.name, pool]));
     const list = (location: PoolLocation): readonly StaticServer[] => {
       const servers = listStaticServers(location);
+      if (location.record !== undefined) return servers;
       const pool = desired.get(location.pool);
       const settings = findPoolConfig(this.#config, location.pool);
       if (!pool || !settings || modes.select(config, pool.name) !== "slots") return servers;
-      const slots = recognizeSlots(location, pool, settings);
+      const slots = inferOwnership(location, pool, settings);
       return servers.map((server) =>
         slots.has(server.line) ? { ...server, origin: "generated" } : server,
       );

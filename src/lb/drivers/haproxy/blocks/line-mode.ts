@@ -5,7 +5,6 @@ import { findPoolConfig } from "../../../config/service-pools.js";
 import type { ProxyObservation } from "../../../model/live-state.js";
 import type { StateStore } from "../../../model/state-store.js";
 import { hashText } from "../../../model/text-hash.js";
-import { recallKeptDefaults } from "../../shared/pool-scaler.js";
 import { getBackendBehavior } from "../config/backend-behavior.js";
 import { findPoolLocation, type HaproxyConfigCache } from "../config/config-cache.js";
 import {
@@ -13,12 +12,8 @@ import {
   type ParsedHaproxyConfig,
   type PoolLocation,
 } from "../config/parsed-config.js";
-import {
-  isDynamicLine,
-  isSlot,
-  type ServerLine,
-  type ServerLineMode,
-} from "../config/server-lines.js";
+import { isSlot, type ServerLine, type ServerLineMode } from "../config/server-lines.js";
+import { inferMode } from "./migrate.js";
 
 interface LineModeDeps {
   readonly configs: Pick<HaproxyConfigCache, "locatePools">;
@@ -61,13 +56,7 @@ export class LineModeSelector {
    * inferring it hashes every line of the pool, and each poll asks for it several times.
    */
   readonly findKept = weakMemoize((location: PoolLocation) => {
-    const { blockLines, pool, record } = location;
-    const lines = location.lines.filter(({ adopted }) => adopted === undefined);
-    // Services, and templates that format their own lines, have no block of their own.
-    const isUnrecorded = !record && blockLines.size > 0 && lines.length > 0;
-    const name = isUnrecorded
-      ? this.#inferKeptMode(location, lines)
-      : (record?.kept ?? recallKeptDefaults(this.#deps.stateStore, pool, {})).mode;
+    const name = location.record ? location.record.kept.mode : this.#migrate(location);
     const allowed = this.#settings.mode === "auto" ? ["slots", "reload"] : [this.#settings.mode];
     return { mode: allowed.find((candidate) => candidate === name) };
   });
@@ -119,15 +108,12 @@ export class LineModeSelector {
     return reason === undefined ? { mode } : { mode: "named", reason };
   }
 
-  #inferKeptMode(location: PoolLocation, lines: readonly ServerLine[]): string | undefined {
-    const { mode } = this.#settings;
-    if (mode === "dynamic")
-      return lines.every(isDynamicLine) && findLimitation(location, mode) ? mode : undefined;
-    const isLimited = findLimitation(location, "slots") !== undefined;
-    if (lines.some(isSlot)) return isLimited ? "slots" : undefined;
-    // A pool that has fallen back to reloads returns to the runtime API when the cause is gone.
-    const hasFallenBack = this.#findFallback(location) !== undefined;
-    return mode === "auto" && !isLimited && !hasFallenBack ? "reload" : undefined;
+  #migrate(location: PoolLocation): string | undefined {
+    return inferMode(location, this.#deps.stateStore, {
+      configured: this.#settings.mode,
+      isLimited: (mode) => findLimitation(location, mode) !== undefined,
+      hasFallenBack: () => this.#findFallback(location) !== undefined,
+    });
   }
 
   #selectPreferred(

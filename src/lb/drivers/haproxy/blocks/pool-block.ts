@@ -4,7 +4,7 @@ import type { BalancerConfig } from "../../../config/config.js";
 import { findPoolConfig } from "../../../config/service-pools.js";
 import type { DesiredPool } from "../../../model/desired-state.js";
 import type { StateStore } from "../../../model/state-store.js";
-import type { EarlierLines, PoolScaler } from "../../shared/pool-scaler.js";
+import type { PoolScaler } from "../../shared/pool-scaler.js";
 import { honoursDisabled } from "../config/backend-behavior.js";
 import { getPoolServerDefaults, listSectionServers } from "../config/declared-servers.js";
 import { findEffectiveDirective, getSetting, type PoolLocation } from "../config/parsed-config.js";
@@ -31,8 +31,8 @@ import {
   listBlockEntries,
   listGeneratedLines,
   listHandWrittenServers,
-  takeOverSlots,
 } from "./block-entries.js";
+import { inferDefaults, takeOverSlots } from "./migrate.js";
 import { resolveServerOptions } from "./shared-options.js";
 import { assignSlots, findNodesWithoutSlot, type SlotAssignmentRequest } from "./slots.js";
 
@@ -89,7 +89,8 @@ export function renderPoolBlock(nominal: DesiredPool, request: PoolBlockRequest)
     implicitWeight,
     maxWeight,
     parseWeight: parseWeightOption,
-    readEarlierLines: () => readEarlierLines(listGeneratedLines(entries), location),
+    migrate: (context, store) =>
+      inferDefaults(location, listGeneratedLines(entries), pool, context, store),
     select: ({ cookies }) => ({
       mode: request.keptMode,
       ...(needsCookies(location) && { cookies }),
@@ -122,22 +123,6 @@ function listNeighbourWeights({ blockLines, lines, section }: PoolLocation): rea
     .map(({ weight = 1 }) => weight);
 }
 
-/** Describes the `existing` lines that an earlier release has generated, if there are any. */
-function readEarlierLines(
-  existing: readonly ServerLine[],
-  location: PoolLocation | undefined,
-): EarlierLines | undefined {
-  if (existing.length === 0) return undefined;
-  const adopted = location?.lines.filter((line) => line.adopted !== undefined) ?? [];
-  const written = [...existing, ...adopted].flatMap((line) => {
-    // HAProxy uses the last weight on a line, which may come from `server_options`.
-    const weight = parseWeightOption(line.options) ?? line.weight;
-    return weight === undefined ? [] : { ...line, weight };
-  });
-  const hasCookies = existing.some(({ options }) => getOptionValue(options, "cookie"));
-  return { written, mayBeNominal: adopted.length === 0, cookies: hasCookies ? undefined : "off" };
-}
-
 /** Returns true if the backend persists clients with a cookie whose values are on the server lines. */
 function needsCookies(location: PoolLocation | undefined): boolean {
   const cookie = findEffectiveDirective(location?.section, "cookie");
@@ -154,7 +139,8 @@ function updateEntries(
   const active = served?.filter(({ state, inUse }) => state !== "maint" || inUse > 0);
   const busy = active && new Set(active.map(({ name }) => name));
   const isBusy = (name: string): boolean => kind !== "named" && (busy?.has(name) ?? true);
-  const entries = kind === "slots" ? takeOverSlots(location, pool) : listBlockEntries(location);
+  const isMigrating = location.record === undefined && kind === "slots";
+  const entries = isMigrating ? takeOverSlots(location, pool) : listBlockEntries(location);
   return adoptLines({ pool, location, entries, implicitWeight, isBusy });
 }
 

@@ -8,6 +8,7 @@ import { findNamedBlocks } from "../../../blocks/service-markers.js";
 import { servicePoolPrefix } from "../../../config/service-pools.js";
 import { servicesBlock } from "../../../model/block-names.js";
 import { BranchTracker, type TakenBranches } from "./conditional-blocks.js";
+import { listProvenSlots } from "./migrate.js";
 import { listOwnLines, parseServerLines, type ServerLine } from "./server-lines.js";
 import { tokenizeHaproxyLine } from "./tokenizer.js";
 
@@ -249,7 +250,9 @@ export class ParsedHaproxyConfig {
     for (const [number, text] of blockLines) if (isRecordLine(text)) blockLines.delete(number);
     const record = parseBlockRecord(block.lines);
     const active = block.lines.filter((_, index) => !this.#skippedLines.has(begin + 1 + index));
-    const lines = isGenerated ? parseServerLines(active) : listOwnLines(active, record);
+    const lines = isGenerated
+      ? parseServerLines(active)
+      : listOwnLines(active, record?.owns ?? listProvenSlots(active));
     const lastGenerated = lines.findLast(({ adopted }) => adopted === undefined)?.name;
     const last = findDirectives(section, "server").find(({ words }) => words[1] === lastGenerated);
     return {

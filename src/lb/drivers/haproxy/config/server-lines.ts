@@ -282,12 +282,12 @@ function parseIpAndPort(address: string): Pick<ServerLine, "ip" | "port"> | unde
 // were adopted or whose name ends with gossipd's hash. The shape of a line proves nothing, because
 // operators also name their servers `s01` and put a word in a comment.
 
-/** Returns the lines of a managed block that gossipd owns. */
+/** Returns the lines of a managed block that gossipd owns, given its {@link BlockRecord.owns}. */
 export function listOwnLines(
   texts: readonly string[],
-  record: BlockRecord | undefined,
+  owns: BlockRecord["owns"],
 ): readonly ServerLine[] {
-  const names = new Set(record ? record.owns.flatMap(expandSlotRange) : listProvenSlots(texts));
+  const names = new Set(owns.flatMap(expandSlotRange));
   return parseServerLines(texts).filter(
     (line) => line.adopted !== undefined || names.has(line.name) || hasGeneratedName(line),
   );
@@ -326,7 +326,7 @@ export function getSlotOptions({ options }: ServerLine): string {
   return removeOptions(options, ["cookie"]);
 }
 
-function isFreeSlot(line: ServerLine): boolean {
+export function isFreeSlot(line: ServerLine): boolean {
   return line.disabled && hasFreeSlotAddress(line);
 }
 
@@ -334,17 +334,4 @@ function expandSlotRange(item: string): readonly string[] {
   const [first, last] = item.split("..").map(parseSlotNumber);
   if (first === undefined || last === undefined) return [item];
   return Array.from({ length: last - first + 1 }, (_, index) => formatSlotName(first + index));
-}
-
-/**
- * Returns the slots of a block without a record. Only a free slot shows that an earlier release has
- * written the block, and its slots all have the same options. Without one, the lines stay static
- * until their members are known; see `recognizeSlots`.
- */
-function listProvenSlots(texts: readonly string[]): readonly string[] {
-  const slots = texts.flatMap((text) => parseUnrecordedSlot(text) ?? []);
-  const free = slots.find(isFreeSlot);
-  if (free === undefined || slots.length < minSlots) return [];
-  const options = getSlotOptions(free);
-  return slots.filter((slot) => getSlotOptions(slot) === options).map(({ name }) => name);
 }
