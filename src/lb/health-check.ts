@@ -37,6 +37,8 @@ export interface HealthCheckTransport {
    * receives an HTTP request, so the check only connects. A "udp" service cannot be checked.
    */
   readonly protocol?: "tcp" | "udp";
+  /** Whether a check that only connects also waits for the service to speak first, as MySQL does. */
+  readonly awaitsGreeting?: boolean;
 }
 
 export const plainTcpTransport: HealthCheckTransport = { tls: undefined, proxyHeader: undefined };
@@ -88,6 +90,7 @@ async function attemptCheck(
   const http = path === undefined ? undefined : await import("node:http");
   const exchange = async (socket: Socket): Promise<AttemptResult> => {
     onConnect?.();
+    if (transport.awaitsGreeting) await once(socket, "data");
     if (http === undefined) return { fingerprint: "" };
     const connection = new SocketWrapper(await handshake(socket, transport));
     connection.on("error", ignoreLateError);
