@@ -95,8 +95,8 @@ function isSettled({ condition, unserved = 0 }: LbStatusResponse): boolean {
 }
 
 /**
- * Returns true if a status does not rule out that `node` is missing from a pool. Earlier releases
- * list no names, and neither does a balancer whose list is too long.
+ * Returns true if a status does not rule out that `node` is missing from a pool. A balancer omits
+ * the names if their list is too long.
  */
 function mayBeMissing({ status }: BalancerReport, node: string): boolean {
   return status !== undefined && (status.missing?.includes(node) ?? !isSettled(status));

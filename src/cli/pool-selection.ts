@@ -17,7 +17,7 @@ const gossipPollInterval: Millis = 200;
  * Returns true only if every balancer in `acks` confirms that none of its pools selects `node`.
  *
  * The acks alone do not show this. A balancer that has not heard of the member responds in the same
- * way, and so does a script or an earlier release for a member that it has drained.
+ * way, and so does a script for a member that it has drained.
  */
 export async function confirmNoPoolSelects(
   agent: RpcClient,

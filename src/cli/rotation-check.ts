@@ -88,7 +88,7 @@ function maySelect(
   return !(verdict === "out" && done);
 }
 
-/** Earlier releases report a pause only in their status. */
+/** Takes a pause from the balancer's status, because a shortened ack omits it. */
 function withPause({ statuses }: BalancerHostInfo, ack: BalancerDrainAck): BalancerDrainAck {
   const status = statuses.find(({ balancer }) => balancer === ack.balancer);
   return status?.condition === "paused" ? { ...ack, paused: true } : ack;

@@ -18,28 +18,28 @@ export interface AgentDiagnosticInfo {
   readonly successor?: string;
   /** RPC address for local clients, or an empty string if RPC is disabled. */
   readonly rpc: string;
-  /** Whether remote hosts can use RPC without a token. Undefined for older agents. */
+  /** Whether remote hosts can use RPC without a token. */
   readonly isRpcOpen?: boolean;
   readonly encrypted: boolean;
   /** True if the agent has a key but does not enforce encryption. */
   readonly encryptionTransition?: boolean;
   /**
    * Number of gossip messages rejected because of their encryption. It returns to zero after five
-   * minutes without one. Undefined for older agents.
+   * minutes without one.
    */
   readonly decryptionFailures?: number;
   /** The `-event-handler` values, verbatim. */
   readonly handlers: readonly string[];
   readonly handlerTimeoutMillis: number;
-  /** The `-handler-pool` selector. Undefined if there is none, and for older agents. */
+  /** The `-handler-pool` selector. Undefined if there is none. */
   readonly handlerPool?: string;
   /** The configured seeds, verbatim. */
   readonly seeds: readonly string[];
   /** Absolute path of the load balancer config file, or null if there is no such file. */
   readonly lbFile: string | null;
-  /** Warnings about configuration input that is ignored or misread. Undefined for older agents. */
+  /** Warnings about configuration input that is ignored or misread. */
   readonly configWarnings?: readonly string[];
-  /** Present if stalls have recurred in the last ten minutes. Undefined for older agents. */
+  /** Present if stalls have recurred in the last ten minutes. */
   readonly starvation?: Starvation;
   /** Working directory of the handlers. */
   readonly folder: string;
@@ -98,7 +98,7 @@ export interface ApplicationStatus {
    * none.
    */
   readonly lastEnd: string | null;
-  /** Milliseconds since {@link lastEnd}. Undefined if there has been none, and for older agents. */
+  /** Milliseconds since {@link lastEnd}. Undefined if there has been none. */
   readonly lastEndAge?: number;
   /** Milliseconds until the next restart, or null unless the phase is `waiting`. */
   readonly nextStart: number | null;
@@ -111,6 +111,6 @@ export interface ApplicationStatus {
   readonly isFailing?: true;
   /** One-line error from the latest checks, or null if they passed or have not run yet. */
   readonly complaint: string | null;
-  /** The response status, if that is the reason for {@link complaint}. Undefined for older agents. */
+  /** The response status, if that is the reason for {@link complaint}. */
   readonly httpStatus?: number;
 }

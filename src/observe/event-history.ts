@@ -16,10 +16,7 @@ export interface EventHistoryEntry {
   /** Sequence number. Starts at 1 and increases by one per event. */
   readonly seq: number;
   readonly at: WallTime;
-  /**
-   * The recorded agent event. The property is named `deed` for compatibility with the public JSON
-   * format.
-   */
+  /** The recorded agent event, under its name in the HTTP API. */
   readonly deed: AgentEvent;
 }
 

@@ -46,7 +46,6 @@ const loopDelays = json.component(
   { p50: json.number, p99: json.number, max: json.number },
 );
 
-/** The optional fields are absent in the responses of older agents. */
 export const localAgentInfoSchema = json.component("SelfInfo", "The state of the local agent.", {
   name: json.string,
   address: json.string.describe("The advertised address, as ip:port."),

@@ -50,7 +50,7 @@ export interface AddressDiagnosis {
 /** The result of probing the path from an agent to a peer. */
 export interface PathDiagnosis {
   readonly reach: Reachability;
-  /** The diagnosis of the probing agent's own address. Undefined for older agents. */
+  /** The diagnosis of the probing agent's own address. */
   readonly local?: AddressDiagnosis;
 }
 
@@ -119,9 +119,9 @@ const hostPortStatus = json.object({
   listens: json.oneOf("yes", "loopback", "no", "unknown"),
   /** The host's other listening ports that accept remote connections. */
   others: json.lenientArray(json.integer, 16).orElse([]),
-  /** True if these ports need not be the ones that other hosts connect to. Older agents omit it. */
+  /** True if these ports need not be the ones that other hosts connect to. */
   isBehindNat: json.boolean.optional,
-  /** Present if the port's listeners for remote connections have one family. Older agents omit it. */
+  /** Present if the port's listeners for remote connections have one family. */
   family: addressFamily.optional,
 });
 
@@ -151,9 +151,6 @@ export const reachabilityResponseSchema = json.object({
   /** Null if no member was requested or the responder does not know it. */
   reach: reachability.orNull,
   port: hostPortStatus.orNull,
-  /**
-   * Null if the responder supervises no application, and undefined if the report was not requested
-   * or the responder is an older version.
-   */
+  /** Null if the responder supervises no application, and undefined if the report was not requested. */
   application: applicationReport.orNull.optional,
 });

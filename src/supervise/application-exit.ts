@@ -1,5 +1,5 @@
-// Formats and classifies the exit status of a supervised application. Agents of different releases
-// exchange it as a string (`ApplicationStatus.lastEnd`), so the format must not change.
+// Formats and classifies the exit status of a supervised application. Agents report it as a string
+// (`ApplicationStatus.lastEnd`), which `doctor` parses, so the format must not change.
 
 /** Formats an exit status as Go and Serf do. */
 export function formatExitStatus(status: number): string {

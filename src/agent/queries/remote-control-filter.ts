@@ -135,7 +135,7 @@ export class RemoteControlFilter implements RemoteFilter {
     return { kind: "accept", requiresNamedFilter: !this.#allows("queries") };
   }
 
-  /** Uses each command's usual error response, which Serf and earlier releases also understand. */
+  /** Uses each command's usual error response, which Serf also understands. */
   #reject(
     now: Instant,
     kind: "lb" | "state" | "keys",

@@ -1,7 +1,7 @@
 /*
  * Recognizes values that are accepted but probably do not mean what the operator intended. They
- * cause warnings instead of errors, because a configuration that started Serf or an earlier release
- * must still start with the same meaning.
+ * cause warnings instead of errors, because a configuration that starts Serf must also start gossipd,
+ * with the same meaning.
  */
 
 /**

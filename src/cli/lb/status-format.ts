@@ -45,7 +45,7 @@ export function formatLbStatus(status: LbStatus, now: string, width: number): st
   const balancers = sortUnhealthyFirst(status.balancers, isBalancerHealthy).map((balancer) =>
     formatBalancer(balancer, hasHeadlines ? [] : listPipedHeadlines(balancer), now, width),
   );
-  // Status files written by earlier versions have no `virtualIp` field.
+  // A stored status file is not validated, and may lack the `virtualIp` field.
   const { virtualIp } = status as Partial<LbStatus>;
   const headlines = (hasHeadlines ? merged : []).map(
     (headline) => `${escapeControlCharacters(formatTrafficHeadline(headline))}\n`,

@@ -182,7 +182,7 @@ async function checkBalancerProxy(
 
 /**
  * Reports the agent's summary of a balancer whose status file is unreadable or outdated. The reasons
- * come from `details`, which `lb watch` and some earlier releases do not supply.
+ * come from `details`, which `lb watch` does not supply.
  */
 export function checkReportedBalancerStatus(
   summary: LbStatusResponse,

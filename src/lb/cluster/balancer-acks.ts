@@ -223,8 +223,8 @@ export async function announceDrainDeadline(
  * Tells the balancers when to close the connections of a draining node. Returns the members that
  * accepted the deadline, and whether any refused it because of `-remote-control`.
  *
- * The deadline has its own query, because earlier releases and handler scripts treat the whole
- * payload of `lb-drained` as the node name.
+ * The deadline has its own query, because handler scripts treat the whole payload of `lb-drained`
+ * as the node name.
  */
 async function sendDrainDeadline(
   { node, deadline }: DrainRequest,

@@ -64,7 +64,7 @@ const statusLine = json.object({
   missing: json.array(json.unknown.transform(String)).orUndefined,
   /** See {@link BalancerStatus.hashLayout}. */
   hashLayout: json.string.orUndefined,
-  /** The state of the service that the balancer's first headline is about. Earlier releases send none. */
+  /** The state of the service that the balancer's first headline is about, if it has a headline. */
   traffic: json.oneOf(...serviceStates).orUndefined,
   /** That headline, for display only. It is omitted if it does not fit in the response. */
   headline: json.string.orUndefined,

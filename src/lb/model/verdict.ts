@@ -213,7 +213,7 @@ function judgeWantedServer(
     return pending(`weight ${desired.weight} is not applied yet`);
   if (loaded.isMissingInOldWorkers) return pending("old workers without it still accept requests");
   if (isUnverified) return pending(`no response from ${address} yet`);
-  // No deploy may count on such a server. Clients of every release wait while a server is pending.
+  // No deploy may count on such a server. Clients wait while a server is pending.
   if (desired.cause === "alive" && getServerDegradation(desired) === "failing")
     return pending(`${unreadyReason}; in rotation only as a last resort`);
   return { verdict: "serving", reason: loaded.isStatic ? "static server" : describeCause(desired) };

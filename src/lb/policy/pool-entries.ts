@@ -275,8 +275,8 @@ function markDown(entry: PoolEntry, now: Instant, reason: ServerFailure["reason"
   if (isServerDown(entry)) entry.state.failure.reason = reason;
 }
 
-// The stored form of a pool entry, which every release can read. It describes the state of a server
-// that is down with a `phase` and a `final` flag.
+// The stored form of a pool entry. It describes the state of a server that is down with a `phase`
+// and a `final` flag.
 
 const savedLoss = json.object({
   reason: json.oneOf(...failureReasons),

@@ -151,8 +151,8 @@ const balancer = json.component("Balancer", "The status of one balancer.", {
    */
   waits: json.strings,
   /**
-   * The pools that are updated by reloads because the runtime API cannot update them. Absent in the
-   * status of an earlier release.
+   * The pools that are updated by reloads because the runtime API cannot update them. A stored
+   * status file may lack the field.
    */
   reloadFallbacks: json.array(json.object({ pool: json.string, reason: json.string })).optional,
   /** Identifies the servers' positions in the pools that hash their clients, if there are any. */
@@ -164,7 +164,7 @@ const balancer = json.component("Balancer", "The status of one balancer.", {
       name: json.string,
       /** The hosts that are routed to the pool. Present only for the pool of a service. */
       hosts: json.strings.optional,
-      /** Absent in the status of an earlier release, and for a pool that is being removed. */
+      /** Absent for a pool that is being removed. A stored status file may also lack the field. */
       services: json.array(service).optional,
       /** Sorted by node, IP and port. Live servers that are not in the desired state come last. */
       servers: json.array(server),
@@ -282,8 +282,8 @@ export const drainResponseSchema = json.object({
   node: json.string,
   state: json.oneOf(...trafficStates),
   /**
-   * The most severe verdict, preferring the pools from which the node is missing. Earlier releases
-   * and handler scripts send none.
+   * The most severe verdict, preferring the pools from which the node is missing. Handler scripts
+   * send none.
    */
   verdict: json.oneOf(...verdicts).orUndefined,
   reason: json.string.orUndefined,
@@ -335,10 +335,7 @@ export function listMembersWithoutPort({ pools }: BalancerStatus): readonly stri
   return pools.flatMap(({ servers }) => servers.flatMap((it) => (it.isPortUnknown ? it.node : [])));
 }
 
-/**
- * Returns the display label for a balancer's condition. The JSON value `in step`, which is kept for
- * compatibility, is shown as "in sync".
- */
+/** Returns the display label for a balancer's condition. The JSON value `in step` is shown as "in sync". */
 export function formatBalancerCondition(balancer: BalancerStatus): string {
   if (hasAppliedNothing(balancer)) return "nothing applied yet";
   return balancer.condition === "in step" ? "in sync" : balancer.condition;

@@ -173,7 +173,7 @@ export function buildMemberReport(
 
 /**
  * Preset deflate dictionary for `gossipd-why` responses, with the most frequent strings last. It is
- * part of the protocol and must never change, or older agents would decode garbage. Responses that
+ * part of the protocol and must never change, or peers would decode garbage. Responses that
  * use another dictionary must start with a byte that cannot start a deflate stream
  * (docs/reference/formats.md).
  */

@@ -27,10 +27,10 @@ const initialJoinPeriod: Millis = seconds(2);
  * previous program may have skipped events without recording them, the cut-off is the time at which
  * it last wrote to the snapshot, because it had joined by then.
  *
- * How it can go wrong. Serf and gossipd before 0.3 send no ages, so the cut-off for their events is
- * the event clock at the first contact. That also skips events that were sent between the start and
- * that contact, and it is too low if the first peer had just started too. With
- * a snapshot that may omit skipped events, that cut-off applies only if there are seeds, as in Serf.
+ * How it can go wrong. Serf sends no ages, so the cut-off for its events is the event clock at the
+ * first contact. That also skips events that were sent between the start and that contact, and it
+ * is too low if the first peer had just started too. With a snapshot that may omit skipped events,
+ * that cut-off applies only if there are seeds, as in Serf.
  *
  * As in Serf, a snapshot records only the event clock. After a restart, the events of a partition's
  * quieter side therefore count as seen until that side's clock catches up.

@@ -91,7 +91,7 @@ export function replaySnapshot(text: string, rejoinAfterLeave: boolean): Snapsho
 /**
  * Whether every user event after the snapshot's event clock is new to the node `name`.
  *
- * Serf and gossipd before 0.4 do not record the events that they skip when they join. Every run
+ * A snapshot need not record the events that were skipped at a join, and Serf's does not. Every run
  * starts by recording the local node, so an event clock after that record is past those events.
  */
 export function coversSkippedEvents(state: SnapshotState, name: string): boolean {
@@ -127,7 +127,7 @@ export function getCompactionThresholdBytes(aliveCount: number): number {
 }
 
 /**
- * When Serf or an earlier release compacts a file, it writes the three clocks after the members,
+ * When Serf compacts a file, it writes the three clocks after the members,
  * however old they are. They are therefore replayed first.
  */
 function moveCompactedClocksFirst(lines: readonly string[]): readonly string[] {

@@ -29,7 +29,7 @@ export interface ReachabilityProbeOptions {
 
 /**
  * A TCP ping needs two round trips. This allows for a second each, or for 600 ms each and a SYN that
- * is retransmitted after a second. The `doctor` of earlier releases waits only 3 s for the result.
+ * is retransmitted after a second.
  */
 export const reachabilityProbeTimeout: Millis = 2_500;
 

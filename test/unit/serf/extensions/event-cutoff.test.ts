@@ -22,7 +22,7 @@ function startCluster(seed = 1): { cluster: SerfCluster; a: ClusterNode; b: Clus
   return { cluster, a, b };
 }
 
-/** Makes all nodes omit the ages, as Serf and gossipd 0.2 do. Returns a function that undoes it. */
+/** Makes all nodes omit the ages, as Serf does. Returns a function that undoes it. */
 function omitAges(): () => void {
   const { slots } = UserEventManager.prototype;
   const spy = vi.spyOn(UserEventManager.prototype, "slots");
