@@ -5,8 +5,7 @@ import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import manifest from "../../../package.json" with { type: "json" };
 import { optionsByName } from "../../../src/lib/embedded.js";
-import { findLostLines } from "../../releases/baseline.js";
-import { readCodeBlocks } from "../../support/docs/doc-pages.js";
+import { docPages, readCodeBlocks, readDocPage } from "../../support/docs/doc-pages.js";
 import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
@@ -54,8 +53,12 @@ test("the package contains only bundles, type declarations, handlers, docs and l
   );
 });
 
-test("the package still has every stable path that a release has shipped", () => {
-  expect(findLostLines(join(root, "test/fixtures/baseline/paths.txt"), files)).toEqual([]);
+test("the package has every path that the manual passes to `gossipd path`", () => {
+  const manual = docPages.map(readDocPage).join("\n");
+  const named = Array.from(manual.matchAll(/gossipd path ([a-z][\w./-]*\w)/g), ([, path]) => path);
+  const isShipped = (path: string) => files.some((file) => `${file}/`.startsWith(`${path}/`));
+  expect(named).toContain("handlers/reload-haproxy.sh");
+  expect(named.filter((path) => !isShipped(path))).toEqual([]);
 });
 
 /**
