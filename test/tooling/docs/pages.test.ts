@@ -109,11 +109,8 @@ test("the containers guide's Dockerfile is the README's, with an application and
 test("the index links to every page", () => {
   const index = "docs/README.md";
   const pages = [...docPages.filter((page) => page.startsWith("docs/")), "CONTRIBUTING.md"];
-  // The second page only points to another. It keeps its path working for `gossipd path`.
-  const unlisted = [index, "docs/reference/services.md"];
   const missing = pages.filter(
-    (page) =>
-      !unlisted.includes(page) && !readDocPage(index).includes(`](${relative("docs", page)})`),
+    (page) => page !== index && !readDocPage(index).includes(`](${relative("docs", page)})`),
   );
   expect(missing).toEqual([]);
 });
