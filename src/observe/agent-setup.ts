@@ -19,7 +19,7 @@ export interface AgentDiagnosticInfo {
   /** RPC address for local clients, or an empty string if RPC is disabled. */
   readonly rpc: string;
   /** Whether remote hosts can use RPC without a token. */
-  readonly isRpcOpen?: boolean;
+  readonly isRpcOpen: boolean;
   readonly encrypted: boolean;
   /** True if the agent has a key but does not enforce encryption. */
   readonly encryptionTransition?: boolean;
@@ -27,7 +27,7 @@ export interface AgentDiagnosticInfo {
    * Number of gossip messages rejected because of their encryption. It returns to zero after five
    * minutes without one.
    */
-  readonly decryptionFailures?: number;
+  readonly decryptionFailures: number;
   /** The `-event-handler` values, verbatim. */
   readonly handlers: readonly string[];
   readonly handlerTimeoutMillis: number;
@@ -38,7 +38,7 @@ export interface AgentDiagnosticInfo {
   /** Absolute path of the load balancer config file, or null if there is no such file. */
   readonly lbFile: string | null;
   /** Warnings about configuration input that is ignored or misread. */
-  readonly configWarnings?: readonly string[];
+  readonly configWarnings: readonly string[];
   /** Present if stalls have recurred in the last ten minutes. */
   readonly starvation?: Starvation;
   /** Working directory of the handlers. */

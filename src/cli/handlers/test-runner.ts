@@ -98,8 +98,6 @@ export interface InjectionTestFileChanges {
   readonly done: readonly string[];
   /** Real files in the watched directories that changed. These changes are not reverted. */
   readonly left: readonly WatchedFileChange[];
-  /** Always null. The field remains for compatibility with programs that read the JSON output. */
-  readonly keptIn: string | null;
 }
 
 /** Maximum size of a script that is searched for commands and paths. */
@@ -233,7 +231,7 @@ async function runHostile(
       trial,
       marker,
       mishandling,
-      putBack: { done: privateChanges, left: realChanges, keptIn: null },
+      putBack: { done: privateChanges, left: realChanges },
       commands,
     };
   } finally {

@@ -13,11 +13,14 @@ import {
 } from "../../lb/cluster/queries.js";
 import { isTrafficProblem, serviceStates } from "../../lb/model/service-health.js";
 import {
+  describeStatusStaleness,
   formatStatusAge,
   getStatusFilePath,
   isBalancerHealthy,
   readLbStatus,
 } from "../../lb/report/read-status.js";
+import type { LbStatus } from "../../lb/report/status.js";
+import { isPidRunning } from "../../system/processes/process-group.js";
 import { type CliCommand, defineFlags, type ParsedArgs, type Terminal } from "../command.js";
 import {
   createResultPrinter,
@@ -27,7 +30,7 @@ import {
   parseOutputFormat,
 } from "../output.js";
 import { rpcFlags, withAgentConnection } from "../rpc-options.js";
-import { assessStoredStatus, fetchAgentLbStatus, type LoadedLbStatus } from "./agent-status.js";
+import { fetchAgentLbStatus } from "./agent-status.js";
 import {
   getLbConfigPath,
   lbConfigFlags,
@@ -88,16 +91,26 @@ async function showLocalStatus(args: ParsedArgs, terminal: Terminal): Promise<nu
   return status.balancers.every(isBalancerHealthy) ? 0 : 1;
 }
 
+interface LoadedLbStatus {
+  readonly status: LbStatus;
+  /** Why the status is out of date, if it is. */
+  readonly stale: string | undefined;
+  /** Whether a one-shot command wrote the status. */
+  readonly isOneShot: boolean;
+}
+
 async function loadStatus(args: ParsedArgs, terminal: Terminal): Promise<LoadedLbStatus> {
   if (getLbConfigPath(args, terminal) !== undefined) {
     const { stateDir } = await loadLbConfigFromFlags(args, terminal);
-    return assessStoredStatus(readLbStatus(getStatusFilePath(stateDir)));
+    const status = readLbStatus(getStatusFilePath(stateDir));
+    const stale = describeStatusStaleness(status, new Date(), isPidRunning);
+    return { status, stale, isOneShot: status.keeper === null };
   }
   const status = await withAgentConnection(args, terminal, async (agent) => {
     const stats = await withErrorPrefixAsync("Error querying agent", () => agent.stats());
     return await fetchAgentLbStatus(agent, stats);
   });
-  if (status !== undefined) return status;
+  if (status !== undefined) return { status, stale: undefined, isOneShot: false };
   throw noBalancerRunningError;
 }
 

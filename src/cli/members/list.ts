@@ -96,15 +96,15 @@ export function toMemberJson(member: Member, { held }: Pick<MemberListing, "held
 
 /**
  * Returns the flap damping holds of the agent's balancers, keyed by node name. The map is empty if
- * the agent has no balancer or its status file cannot be read from this machine.
+ * the agent has no balancer or does not report its status.
  */
 async function fetchDampingHolds(agent: RpcClient): Promise<Map<string, DampingHold[]>> {
-  const loaded = await agent
+  const status = await agent
     .stats()
     .then((stats) => fetchAgentLbStatus(agent, stats))
     .catch(ignoreOperatorError);
   const held = new Map<string, DampingHold[]>();
-  for (const { name, damped } of loaded?.status.balancers ?? []) {
+  for (const { name, damped } of status?.balancers ?? []) {
     for (const { node, penalty, until } of damped) {
       if (until === null) continue;
       const hold = { balancer: name, penalty, until };

@@ -133,6 +133,6 @@ async function fetchBalancerStatuses(
   agent: RpcClient,
   stats: RpcStats,
 ): Promise<readonly BalancerStatus[] | null> {
-  const loaded = await fetchAgentLbStatus(agent, stats).catch(ignoreOperatorError);
-  return loaded !== undefined && loaded.stale === undefined ? loaded.status.balancers : null;
+  const status = await fetchAgentLbStatus(agent, stats).catch(ignoreOperatorError);
+  return status?.balancers ?? null;
 }

@@ -1,6 +1,5 @@
 import { ignoreOperatorError } from "../../base/errors.js";
 import { mergeTrafficHeadlines, type TrafficHeadline } from "../../lb/report/headlines.js";
-import { upgradeLbStatus } from "../../lb/report/read-status.js";
 import type { LbStatus } from "../../lb/report/status.js";
 import type { AgentConnection } from "../cluster/agent-connection.js";
 
@@ -10,8 +9,7 @@ export async function fetchLbStatus({
   stats,
 }: AgentConnection): Promise<LbStatus | undefined> {
   if (!stats.has("load_balancer")) return undefined;
-  const status = (await agent.askIfSupported("lb-status", {}))?.status;
-  return status ? upgradeLbStatus(status) : undefined;
+  return (await agent.ask("lb-status", {})).status ?? undefined;
 }
 
 /** Returns whether the agent's balancers serve traffic. The checks report an agent that fails. */

@@ -113,13 +113,7 @@ function checkReadiness(state: ApplicationStatus, findings: FindingCollector): r
   return findings.fail(`running but not ready: ${checkError}`, {
     cause: `the application receives ${traffic} until its readiness checks pass: ${checkList}`,
     remedy:
-      findCheckRemedy(getHttpStatus(state)) ??
+      findCheckRemedy(state.httpStatus) ??
       "check the application's logs, or correct the readiness check",
   });
-}
-
-/** Agents before 1.0.1 report the status of a failed HTTP check only in its message. */
-function getHttpStatus({ complaint, httpStatus }: ApplicationStatus): number | undefined {
-  const [, status] = /^GET .*: status (\d{3})$/.exec(complaint ?? "") ?? [];
-  return httpStatus ?? (status === undefined ? undefined : Number(status));
 }

@@ -288,7 +288,7 @@ function executeCommand(balancer: QueryTarget, text: string, now: Instant): LbRe
  */
 export type WireLbCommand = (
   | Exclude<LbCommand, { kind: "drain" }>
-  | (Omit<Extract<LbCommand, { kind: "drain" }>, "deadline"> & { readonly stopping?: boolean })
+  | Omit<Extract<LbCommand, { kind: "drain" }>, "deadline">
 ) & { readonly until?: never; readonly for?: string };
 
 const nameField = json.nonEmptyString;
@@ -321,14 +321,7 @@ export function parseLbCommand(text: string, now: Instant): LbCommand {
     case "accept":
       return { kind, ...read({ balancer, pool: nameField.optional }) };
     case "drain": {
-      const fields = {
-        balancer,
-        node: nameField,
-        for: durationField,
-        // Release 0.7 sends this field, which has no effect.
-        stopping: json.boolean.optional,
-      };
-      const { for: timeLeft, stopping: _stopping, ...target } = read(fields);
+      const { for: timeLeft, ...target } = read({ balancer, node: nameField, for: durationField });
       return { kind, ...target, deadline: now + Math.max(0, timeLeft) };
     }
     case "forgive":

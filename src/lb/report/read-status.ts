@@ -3,32 +3,12 @@ import { OperatorError, withErrorPrefix } from "../../base/errors.js";
 import { tryParseJson } from "../../base/json/json-object.js";
 import { formatDuration } from "../../base/time/duration.js";
 import { readRegularFile } from "../../system/files/read-text.js";
-import { classifyServer, judgeService } from "../model/service-health.js";
 import { judgeServer, type MemberVerdict } from "../model/verdict.js";
-import { explainService } from "./service-cause.js";
-import { type BalancerStatus, type LbStatus, listMembersWithoutServer } from "./status.js";
+import type { BalancerStatus, LbStatus } from "./status.js";
 
 /** Returns the path of the status file in a state directory. */
 export function getStatusFilePath(stateDir: string): string {
   return join(stateDir, "status.json");
-}
-
-/**
- * Reads the load balancer status of the agent that returned `stats`, or returns undefined if it has
- * no balancer. Throws OperatorError if the file is unreadable or belongs to another agent, which
- * can happen if the agent is remote.
- */
-export function readAgentLbStatus(
-  stats: ReadonlyMap<string, ReadonlyMap<string, string>>,
-): LbStatus | undefined {
-  const path = stats.get("load_balancer")?.get("status_file");
-  if (path === undefined) return undefined;
-  const status = readLbStatus(path);
-  const name = stats.get("agent")?.get("name");
-  if (status.self === "" || status.self === name) return status;
-  throw new OperatorError(
-    `${path} belongs to member ${status.self}, not ${name}; run this command on that member's host`,
-  );
 }
 
 /** Maximum size of a status file, which is enough for more than 10,000 servers. */
@@ -50,15 +30,10 @@ function parseLbStatus(text: string): LbStatus {
   if ((status?.format ?? 1) !== 1)
     throw new OperatorError("written by a newer version of gossipd; use that version to read it");
   if (!Array.isArray(status?.balancers)) throw new OperatorError("not a status file");
-  return upgradeLbStatus(status as LbStatus);
+  return { ...(status as LbStatus), balancers: status.balancers.map(addMissingVerdicts) };
 }
 
-/** Adds what the status of an earlier release lacks, as far as its fields allow. */
-export function upgradeLbStatus(status: LbStatus): LbStatus {
-  const balancers = status.balancers.map(addMissingVerdicts).map(addMissingServices);
-  return { ...status, balancers };
-}
-
+/** Migrates a stored status without verdicts, by deriving them from its other fields. */
 function addMissingVerdicts(balancer: BalancerStatus): BalancerStatus {
   if (Object.hasOwn(balancer, "unserved")) return balancer;
   const { applied, process, refused, version } = balancer;
@@ -79,35 +54,6 @@ function addMissingVerdicts(balancer: BalancerStatus): BalancerStatus {
     return { ...pool, servers };
   });
   return { ...balancer, pools, unserved };
-}
-
-/** An earlier release reports no roles and no static servers, and not whether a pool has had a server. */
-function addMissingServices(balancer: BalancerStatus): BalancerStatus {
-  if (balancer.pools.some(({ services }) => services !== undefined)) return balancer;
-  const { dryRun, holds, process, reason, version } = balancer;
-  const withoutServer = listMembersWithoutServer(balancer);
-  const pools = balancer.pools.map((pool) => {
-    const { emptyReason, name, servers } = pool;
-    const inRotation = servers
-      .filter(({ verdict }) => verdict === "serving")
-      .map(({ desired, isDegraded, node }) => ({
-        node,
-        condition: classifyServer(desired ?? undefined, isDegraded && "slow", false),
-      }));
-    const conditions = inRotation.map(({ condition }) => condition);
-    const hasStaticServers = holds.some((hold) => hold.pool === name && hold.kind === "takeover");
-    if (hasStaticServers && inRotation.length === 0) return pool;
-    const isKnown = process !== null && version !== null && !dryRun;
-    const state = isKnown ? judgeService(conditions, servers.length > 0) : "unknown";
-    const members = [...servers, ...withoutServer.filter((member) => member.pool === name)];
-    const listMembers = () => members.map((member) => ({ ...member, isWanted: true }));
-    const sources = { obstacle: reason ?? undefined, emptyReason, listMembers };
-    return {
-      ...pool,
-      services: [explainService({ label: undefined, state, inRotation }, sources)],
-    };
-  });
-  return { ...balancer, pools };
 }
 
 /** Returns a one-line reason why the status is stale, or undefined if it is current. */

@@ -178,6 +178,7 @@ describe("lb render and lb diff", () => {
       api.topics = new Map<string, unknown>([
         ["self", joinedStatus],
         ["setup", { lbFile }],
+        ["lb-status", { status: JSON.parse(readFileSync(file, "utf8")) }],
       ]);
       const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${port}` });
       const code = await runCommandLine(["lb", "diff"], terminal);

@@ -1,5 +1,3 @@
-import { writeFile } from "node:fs/promises";
-import { join } from "node:path";
 import { stripVTControlCharacters } from "node:util";
 import { expect, test } from "vitest";
 import { runCommandLine } from "../../../../src/cli/main.js";
@@ -14,7 +12,6 @@ import { eventually } from "../../../support/harness/waiting.js";
 import { balancerStatus, serverStatus } from "../../../support/lb/balancer-status.js";
 import { createMember, createMemberInfo } from "../../../support/members.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
-import { tempDir } from "../../../support/temp-dir.js";
 
 function unprobedMember(name: string, overrides: Partial<MemberInfo> = {}): MemberInfo {
   const probes = { rttMillis: null, lastRttMillis: null, lastAckedAt: null };
@@ -108,8 +105,6 @@ test("top prints one uncoloured snapshot when stdout is not a TTY", async () => 
 
 test("top shows each balancer's condition, server count and error", async () => {
   const fakeAgent = await startFakeAgent();
-  const directory = tempDir();
-  const file = join(directory, "status.json");
   const pools = [
     {
       name: "web",
@@ -121,6 +116,7 @@ test("top shows each balancer's condition, server count and error", async () => 
         }),
         serverStatus("d", { desired: { admission: "drain", cause: "draining" } }),
       ],
+      services: [{ state: "healthy", inRotation: 1, cause: null, nodes: [], nodeCount: 0 }],
       free: 0,
     },
   ];
@@ -138,8 +134,8 @@ test("top shows each balancer's condition, server count and error", async () => 
     virtualIp: null,
     balancers,
   };
-  await writeFile(file, JSON.stringify(status));
-  const lbSection = new Map([["load_balancer", new Map([["status_file", file]])]]);
+  fakeAgent.api.topics = new Map([...fakeAgent.api.topics, ["lb-status", { status }]]);
+  const lbSection = new Map([["load_balancer", new Map([["handler_pool", "true"]])]]);
   fakeAgent.api.statsSections = new Map([...fakeAgent.api.statsSections, ...lbSection]);
   const { stdout } = await runCliCommand(fakeAgent, "top");
   expect(stdout).toMatch(/^edge: Pool web has 1 server in rotation\n/);

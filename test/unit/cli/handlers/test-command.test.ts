@@ -197,7 +197,6 @@ describe('"handlers test" with malicious tags', () => {
     expect(report.hostile?.putBack).toEqual({
       done: [...names, "sub/new"].map((name) => join(cwd, name)),
       left: [],
-      keptIn: null,
     });
   });
 

@@ -260,27 +260,16 @@ describe("lb status server table", () => {
 describe("status of the agent's own balancers", () => {
   async function startFakeAgent(status: LbStatus): Promise<TestRpcServer> {
     const fakeAgent = await TestRpcServer.start();
-    const file = join(createStatusDirectory(status), "state", "status.json");
-    fakeAgent.api.statsSections = new Map([
-      ["agent", new Map([["name", "lb1"]])],
-      ["load_balancer", new Map([["status_file", file]])],
-    ]);
+    fakeAgent.api.statsSections = new Map([["load_balancer", new Map([["handler_pool", "true"]])]]);
+    fakeAgent.api.topics = new Map([["lb-status", { status }]]);
     return fakeAgent;
   }
 
-  test("lb status finds the status file through the agent", async () => {
+  test("lb status asks the agent for its status", async () => {
     const fakeAgent = await startFakeAgent(createStatus([createBalancer("edge")]));
     const { code, stdout } = await runCliCommand(fakeAgent, "lb", "status");
     expect(code).toBe(0);
     expect(stdout).toMatch(/^.*edge/);
-  });
-
-  test("lb status rejects a status file that belongs to another agent", async () => {
-    const fakeAgent = await startFakeAgent(createStatus([createBalancer("edge")], { self: "lb2" }));
-    expect(await runCliCommand(fakeAgent, "lb", "status")).toMatchObject({
-      code: 2,
-      stderr: expect.stringMatching(/belongs to member lb2, not lb1/),
-    });
   });
 
   test("lb status exits with 2 when the agent has no balancer", async () => {
@@ -320,13 +309,6 @@ describe("status of the agent's own balancers", () => {
       { balancer: "api", penalty: 3.5, until },
     ]);
     expect(members[1]).not.toHaveProperty("held");
-  });
-
-  test("members omits flap damping details when the status file belongs to another agent", async () => {
-    const fakeAgent = await startFakeAgent(createStatus([createBalancer("edge")], { self: "lb2" }));
-    fakeAgent.api.memberList = [createMember("web1", { tags: { role: "web" } })];
-    const { stdout } = await runCliCommand(fakeAgent, "members");
-    expect(stdout).toBe("web1  127.0.0.1:7946  alive  role=web\n");
   });
 });
 

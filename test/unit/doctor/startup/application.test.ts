@@ -306,17 +306,11 @@ test.for([
   expect(summarizeFindings(findings)).toEqual(["ok: running", ...warnings]);
 });
 
-test.for([
-  { agent: "a current agent", failure: { complaint: "rejected", httpStatus: 429 } },
-  { agent: "1.0.0", failure: { complaint: "GET http://127.0.0.1:8080/: status 429" } },
-])(
-  "advises exempting the checked path from a rate limit if $agent reports a 429",
-  async ({ failure }) => {
-    const findings = await runCheck({ phase: "running", ...failure });
-    expect(findings).toMatchObject([{ result: "fail" }]);
-    expect(formatProblems(findings)).toContain("exempt the checked path");
-  },
-);
+test("advises exempting the checked path from a rate limit after a 429", async () => {
+  const findings = await runCheck({ phase: "running", complaint: "rejected", httpStatus: 429 });
+  expect(findings).toMatchObject([{ result: "fail" }]);
+  expect(formatProblems(findings)).toContain("exempt the checked path");
+});
 
 test("ignores the application's PID if the process with the agent's PID lacks the gossip port", async () => {
   const { child, port } = await spawnListener();

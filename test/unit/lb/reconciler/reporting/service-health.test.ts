@@ -7,7 +7,6 @@ import {
   formatTrafficHeadline,
   listTrafficHeadlines,
 } from "../../../../../src/lb/report/headlines.js";
-import { upgradeLbStatus } from "../../../../../src/lb/report/read-status.js";
 import { createSyncedBalancer, VirtualBalancer } from "../../../../support/lb/virtual-balancer.js";
 
 const unready = "application is not passing its readiness checks";
@@ -269,19 +268,6 @@ describe("a pool", () => {
     expect(ask(140).map(({ headline, traffic }) => [traffic, headline])).toEqual([
       ["healthy", undefined],
     ]);
-  });
-
-  test.for([
-    [{}, "good: Pool web has 1 server in rotation"],
-    [slow, "warn: Pool web is using 1 slow server: application is slow (web1)"],
-    [starting, `bad: Pool web has no server in rotation: ${unready} (web1)`],
-  ])("in the status of an earlier release, with the tags %j: %s", async ([tags, headline]) => {
-    const harness = await createSyncedBalancer(["web1"]);
-    harness.setMember("web1", { tags: toTags(tags) });
-    await harness.host.advance(5_000);
-    const pools = harness.status.pools.map(({ services, ...pool }) => pool);
-    const { balancers } = upgradeLbStatus({ balancers: [{ ...harness.status, pools }] });
-    expect(readHeadlines(balancers[0])).toEqual([headline]);
   });
 });
 
