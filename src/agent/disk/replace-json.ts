@@ -1,5 +1,5 @@
 import { runIgnoringOperatorError } from "../../base/errors.js";
-import { findTrailingData } from "../../base/json/json-value.js";
+import { findJsonLayout } from "../../base/json/json-value.js";
 import { readTextFile } from "../../system/files/read-text.js";
 import {
   type FileModePolicy,
@@ -40,6 +40,6 @@ function readTrailingData(path: string): string {
   // Reading a named pipe would block.
   if (getPathKind(path) !== "file") return "";
   const text = runIgnoringOperatorError(() => readTextFile(path)) ?? "";
-  const trailing = findTrailingData(text);
-  return trailing === undefined ? "" : text.slice(trailing.valueEnd);
+  const trailing = text.slice(findJsonLayout(text)?.valueEnd ?? text.length);
+  return trailing.trim() === "" ? "" : trailing;
 }

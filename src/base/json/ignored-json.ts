@@ -1,7 +1,5 @@
 import { quoteValue } from "../input/input-mistakes.js";
-import { tryParseJson } from "./json-object.js";
-import { findDuplicateJsonKeys } from "./json-structure.js";
-import { findTrailingData, formatLineAndColumn } from "./json-value.js";
+import { findJsonLayout, formatLineAndColumn } from "./json-value.js";
 import { type JsonFile, type WarningCallback, warnAboutTrailingData } from "./trailing-data.js";
 
 /** Maximum number of duplicate keys that are reported for one document. */
@@ -18,9 +16,8 @@ export function warnAboutIgnoredJson(file: JsonFile, warn?: WarningCallback): vo
 
 /** Warns about repeated keys in the first JSON value. Does nothing if that value is invalid. */
 export function warnAboutDuplicateKeys({ path, text }: JsonFile, warn?: WarningCallback): void {
-  const json = text.slice(0, findTrailingData(text)?.valueEnd);
-  if (warn === undefined || tryParseJson(json) === undefined) return;
-  const duplicates = findDuplicateJsonKeys(json).slice(0, maxReportedDuplicates);
+  if (warn === undefined) return;
+  const duplicates = findJsonLayout(text)?.duplicates.slice(0, maxReportedDuplicates) ?? [];
   for (const { key, previous, index } of duplicates) {
     warn(
       `Warning: ${path}: duplicate key ${quoteValue(key)} at ${formatLineAndColumn(text, index)}. ` +

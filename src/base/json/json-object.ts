@@ -1,4 +1,8 @@
-import { findExcessiveNesting } from "./json-structure.js";
+/**
+ * Maximum nesting depth of a JSON document. Real documents are less than ten levels deep, and
+ * recursive code such as `JSON.stringify` overflows the stack at a few thousand.
+ */
+export const maxJsonDepth = 100;
 
 /** Returns an own property of a parsed JSON object. A null value is treated as absent. */
 export function getJsonField(object: Readonly<Record<string, unknown>>, key: string): unknown {
@@ -11,12 +15,17 @@ export function isObject(value: unknown): value is Readonly<Record<string, unkno
 
 /** Parses JSON, returning undefined if `text` is invalid or nested too deeply. */
 export function tryParseJson(text: string): unknown {
-  if (findExcessiveNesting(text) !== undefined) return undefined;
   try {
-    return JSON.parse(text);
+    const value: unknown = JSON.parse(text);
+    return exceedsDepth(value, maxJsonDepth) ? undefined : value;
   } catch {
     return undefined;
   }
+}
+
+function exceedsDepth(value: unknown, depth: number): boolean {
+  if (typeof value !== "object" || value === null) return false;
+  return depth === 0 || Object.values(value).some((item) => exceedsDepth(item, depth - 1));
 }
 
 /**

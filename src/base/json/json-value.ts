@@ -1,29 +1,31 @@
-import { OperatorError } from "../errors.js";
-import { findExcessiveNesting, maxJsonDepth } from "./json-structure.js";
+import { printParseErrorCode, visit } from "jsonc-parser";
+import { OperatorError, runIgnoringOperatorError } from "../errors.js";
+import { maxJsonDepth } from "./json-object.js";
 
-/** The first syntax error in a JSON document. */
-interface JsonSyntaxError {
+/** A key that appears more than once in the same object. */
+interface DuplicateKey {
+  readonly key: string;
+  /** The index of the previous occurrence, whose value `JSON.parse` discards. */
+  readonly previous: number;
   readonly index: number;
-  /** Description of the token that was expected at `index`. */
-  readonly expected: string;
 }
 
-/** The location of data that follows the first JSON value. */
-interface TrailingData {
-  /** The index just past the value. */
+interface JsonLayout {
+  /** The index just past the first value. */
   readonly valueEnd: number;
-  /** The index of the first character after the value that is not whitespace. */
-  readonly start: number;
+  readonly duplicates: readonly DuplicateKey[];
 }
 
-/** The token that the scanner expects next. The "or end" states also accept a closing bracket. */
-type ExpectedToken = "value" | "item or end" | "key" | "key or end" | "colon" | "comma or end";
-
-const whitespace = /[ \t\r\n]*/y;
-// biome-ignore lint/suspicious/noControlCharactersInRegex: JSON strings must not contain control characters
-const unescapedChars = /[^"\\\u0000-\u001f]*/y;
-const escapeSequence = /\\(?:["\\/bfnrt]|u[\da-fA-F]{4})/y;
-const literal = /(?:-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null)(?![\w.+-])/y;
+/** Descriptions of jsonc-parser's error codes. The other codes concern the contents of a string. */
+const syntaxProblems: Readonly<Record<string, string>> = {
+  InvalidSymbol: "unexpected text; keys and strings must be in double quotes",
+  PropertyNameExpected: "expected a key in double quotes",
+  ValueExpected: "expected a value",
+  ColonExpected: "expected a colon",
+  CommaExpected: "expected a comma or a matching closing bracket",
+  UnexpectedEndOfNumber: "incomplete number",
+  UnexpectedEndOfString: "the string has no closing quote on this line",
+};
 
 /**
  * Parses the first JSON value in `text` and ignores anything after it, as Serf does. Code that
@@ -33,45 +35,77 @@ const literal = /(?:-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null)
  * too deeply or has a syntax error. The message gives the position but never quotes the input.
  */
 export function parseFirstJsonValue(text: string): unknown {
-  const start = text.search(/[^ \t\r\n]/);
-  if (start < 0) throw new OperatorError("file is empty (expected JSON)");
-  const format = detectOtherFormat(text);
-  if (format !== undefined) {
-    throw new OperatorError(`file appears to be ${format}, but only JSON is supported`);
-  }
-  const end = findValueEnd(text, start);
-  if (end === undefined) {
-    throw new OperatorError("unexpected end of file; check for a missing closing bracket or quote");
-  }
-  const tooDeep = findExcessiveNesting(text.slice(0, end));
-  if (tooDeep !== undefined) {
-    const position = formatLineAndColumn(text, tooDeep);
-    throw new OperatorError(`JSON is nested more than ${maxJsonDepth} levels deep at ${position}`);
-  }
-  try {
-    return JSON.parse(text.slice(start, end));
-  } catch {
-    throw new OperatorError(describeSyntaxError(text, start));
-  }
+  return JSON.parse(text.slice(0, scanFirstValue(text).valueEnd));
 }
 
-/**
- * Locates any data that follows the first JSON value. Returns undefined if only whitespace follows,
- * or if the value is invalid.
- */
-export function findTrailingData(text: string): TrailingData | undefined {
-  const valueStart = text.search(/[^ \t\r\n]/);
-  const valueEnd = valueStart < 0 ? undefined : findValueEnd(text, valueStart);
-  if (valueEnd === undefined) return undefined;
-  const offset = text.slice(valueEnd).search(/\S/);
-  if (offset < 0 || findJsonSyntaxError(text, valueStart) !== undefined) return undefined;
-  return { valueEnd, start: valueEnd + offset };
+/** Describes the first JSON value in `text`, or returns undefined if it is invalid. */
+export function findJsonLayout(text: string): JsonLayout | undefined {
+  return runIgnoringOperatorError(() => scanFirstValue(text));
 }
 
 /** Formats an index into `text` as `line 2, column 5`. Lines and columns are 1-based. */
 export function formatLineAndColumn(text: string, index: number): string {
   const lines = text.slice(0, index).split("\n");
   return `line ${lines.length}, column ${(lines.at(-1) ?? "").length + 1}`;
+}
+
+/**
+ * Validates the first value. The messages of `JSON.parse` are unsuitable: they quote the surrounding
+ * input, which may contain a key or token, and some of them omit the position.
+ */
+function scanFirstValue(text: string): JsonLayout {
+  const duplicates: DuplicateKey[] = [];
+  /** The index of each key in the objects and arrays that are open, innermost last. */
+  const open: Map<string, number>[] = [];
+  let valueEnd = 0;
+  const onBegin = (index: number): void => {
+    open.push(new Map());
+    if (open.length <= maxJsonDepth) return;
+    const position = formatLineAndColumn(text, index);
+    throw new OperatorError(`JSON is nested more than ${maxJsonDepth} levels deep at ${position}`);
+  };
+  const onEnd = (index: number, length: number): void => {
+    // The parser also ends a value at the end of the text, and reports the error afterwards.
+    if (length === 0) return;
+    open.pop();
+    if (open.length === 0) valueEnd = index + length;
+  };
+  visit(
+    text,
+    {
+      onObjectBegin: onBegin,
+      onArrayBegin: onBegin,
+      onObjectEnd: onEnd,
+      onArrayEnd: onEnd,
+      onLiteralValue(_value, index, length) {
+        if (open.length === 0) valueEnd = index + length;
+      },
+      onObjectProperty(key, index) {
+        const previous = open.at(-1)?.get(key);
+        if (previous !== undefined) duplicates.push({ key, previous, index });
+        open.at(-1)?.set(key, index);
+      },
+      onError(code, index) {
+        if (valueEnd > 0) return;
+        throw new OperatorError(describeSyntaxError(text, index, printParseErrorCode(code)));
+      },
+    },
+    { disallowComments: true },
+  );
+  return { valueEnd, duplicates };
+}
+
+function describeSyntaxError(text: string, index: number, code: string): string {
+  if (text.trim() === "") return "file is empty (expected JSON)";
+  const format = detectOtherFormat(text);
+  if (format !== undefined) return `file appears to be ${format}, but only JSON is supported`;
+  if (index === text.length) return "unexpected end of file; check for a missing closing bracket";
+  const prefix = `invalid JSON at ${formatLineAndColumn(text, index)}`;
+  const [before, rest] = [text.slice(0, index), text.slice(index)];
+  if (/^(#|\/[/*])/.test(rest)) return `${prefix}: comments are not allowed in JSON`;
+  if (/^[}\]]/.test(rest) && before.trimEnd().endsWith(","))
+    return `${prefix}: trailing commas are not allowed`;
+  return `${prefix}: ${syntaxProblems[code] ?? "the string has an invalid escape or a control character"}`;
 }
 
 /**
@@ -83,118 +117,4 @@ function detectOtherFormat(text: string): string | undefined {
   const line = firstLine?.trim().slice(0, 200) ?? "";
   if (/^(---|%YAML|- |[\w.-]+:(\s|$))/.test(line)) return "YAML";
   return /^[\w.-]+\s*(= |\{$)/.test(line) ? "TOML or HCL" : undefined;
-}
-
-function describeSyntaxError(text: string, start: number): string {
-  const error = findJsonSyntaxError(text, start);
-  if (error === undefined) return "invalid JSON";
-  const position = formatLineAndColumn(text, error.index);
-  return `invalid JSON at ${position}: expected ${error.expected}${syntaxHint(text, error.index)}`;
-}
-
-/** Returns a hint for the common mistakes of comments and trailing commas, or an empty string. */
-function syntaxHint(text: string, index: number): string {
-  if (/^(#|\/[/*])/.test(text.slice(index, index + 2))) return "; comments are not allowed in JSON";
-  const isTrailingComma = /^[}\]]/.test(text.slice(index)) && /,\s*$/.test(text.slice(0, index));
-  return isTrailingComma ? "; trailing commas are not allowed" : "";
-}
-
-/**
- * Returns the index just past the value that begins at `start`, or undefined if a bracket or quote
- * is never closed.
- */
-function findValueEnd(text: string, start: number): number | undefined {
-  if (!'"{}[]'.includes(text.charAt(start))) return findLiteralEnd(text, start + 1);
-  let depth = 0;
-  let inString = false;
-  for (let index = start; index < text.length; index += 1) {
-    const character = text[index];
-    if (character === '"') inString = !inString;
-    else if (inString && character === "\\") index += 1;
-    if (inString) continue;
-    if (character === "{" || character === "[") depth += 1;
-    if (character === "}" || character === "]") depth -= 1;
-    if (depth <= 0) return index + 1;
-  }
-  return undefined;
-}
-
-/**
- * Returns the index just past a number, `true`, `false` or `null`, which end at whitespace or
- * punctuation.
- */
-function findLiteralEnd(text: string, from: number): number {
-  let index = from;
-  while (index < text.length && !/[\s,:"{}[\]]/.test(text[index] as string)) index += 1;
-  return index;
-}
-
-/**
- * Locates the first syntax error in the JSON value that begins at `start`. Returns undefined if the
- * value is valid.
- *
- * We cannot use the messages of `JSON.parse`: they quote the surrounding input, which may contain a
- * key or token, and some of them omit the position.
- */
-export function findJsonSyntaxError(text: string, start: number): JsonSyntaxError | undefined {
-  /** Stack of the closing brackets of the open arrays and objects. */
-  const open: string[] = [];
-  let next: ExpectedToken = "value";
-  let index = start;
-  const skip = (pattern: RegExp): boolean => {
-    pattern.lastIndex = index;
-    const matched = pattern.test(text);
-    if (matched) index = pattern.lastIndex;
-    return matched;
-  };
-  /**
-   * Skips a string in a loop, because a single regex would need stack space proportional to the
-   * string's length.
-   */
-  const skipString = (): boolean => {
-    const start = index;
-    if (text[index] !== '"') return false;
-    index += 1;
-    do skip(unescapedChars);
-    while (skip(escapeSequence));
-    if (text[index] === '"') index += 1;
-    else index = start;
-    return index > start;
-  };
-  for (;;) {
-    skip(whitespace);
-    const character = text[index];
-    if (next.endsWith("end") && character !== undefined && character === open.at(-1)) {
-      open.pop();
-      index += 1;
-      next = "comma or end";
-    } else if (next === "value" || next === "item or end") {
-      if (character === "{" || character === "[") {
-        open.push(character === "{" ? "}" : "]");
-        index += 1;
-        next = character === "{" ? "key or end" : "item or end";
-        continue;
-      }
-      if (!skipString() && !skip(literal))
-        return { index, expected: describeExpectedValue(character) };
-      next = "comma or end";
-    } else if (next === "key" || next === "key or end") {
-      if (!skipString()) return { index, expected: "a key in double quotes" };
-      next = "colon";
-    } else if (next === "colon") {
-      if (character !== ":") return { index, expected: "a colon" };
-      index += 1;
-      next = "value";
-    } else {
-      if (character !== ",") return { index, expected: `"," or "${open.at(-1)}"` };
-      index += 1;
-      next = open.at(-1) === "}" ? "key" : "value";
-    }
-    if (open.length === 0) return undefined;
-  }
-}
-
-function describeExpectedValue(character: string | undefined): string {
-  if (character !== '"') return "a value";
-  return 'a single-line string with valid escapes (\\" \\\\ \\/ \\b \\f \\n \\r \\t \\uXXXX)';
 }

@@ -1,4 +1,4 @@
-import { findTrailingData, formatLineAndColumn } from "./json-value.js";
+import { findJsonLayout, formatLineAndColumn } from "./json-value.js";
 
 /** Receives one warning for the operator. */
 export type WarningCallback = (warning: string) => void;
@@ -23,9 +23,9 @@ export function warnAboutTrailingData(
   { knownKeys, path, text }: JsonFile,
   warn?: WarningCallback,
 ): void {
-  const trailing = findTrailingData(text);
-  if (trailing === undefined) return;
-  const { start, valueEnd } = trailing;
+  const valueEnd = findJsonLayout(text)?.valueEnd ?? text.length;
+  const start = text.length - text.slice(valueEnd).trimStart().length;
+  if (start === text.length) return;
   const names = Array.from(text.slice(start).matchAll(/"(\w+)"\s*:/g), ([, key = ""]) => key);
   const keys = new Set(names.map((key) => key.toLowerCase()).filter((key) => knownKeys?.has(key)));
   const including = keys.size === 0 ? "" : `, including "${[...keys].join('", "')}"`;

@@ -1,6 +1,8 @@
 import fc from "fast-check";
-import { describe, expect, test } from "vitest";
-import { findJsonSyntaxError, parseFirstJsonValue } from "../../../../src/base/json/json-value.js";
+import { expect, test } from "vitest";
+import { OperatorError } from "../../../../src/base/errors.js";
+import { tryParseJson } from "../../../../src/base/json/json-object.js";
+import { findJsonLayout, parseFirstJsonValue } from "../../../../src/base/json/json-value.js";
 
 test.for([
   { text: '{"a":1}', value: { a: 1 } },
@@ -8,6 +10,7 @@ test.for([
   { text: '{"a":"}\\"{"} rest', value: { a: '}"{' } },
   { text: '[{"a":[]}]]', value: [{ a: [] }] },
   { text: "null trailing", value: null },
+  { text: '{"a":1} // one', value: { a: 1 } },
   { text: "12,", value: 12 },
   { text: '"x" y', value: "x" },
 ])("parses only the first JSON value in $text", ({ text, value }) => {
@@ -16,82 +19,62 @@ test.for([
 
 test("locates a syntax error after very long strings", () => {
   const text = `["${"x".repeat(9_000_000)}", "${"\\n".repeat(1_000_000)}" 1]`;
-  const index = text.length - 2;
-  expect(findJsonSyntaxError(text, 0)).toEqual({ index, expected: '"," or "]"' });
+  expect(() => parseFirstJsonValue(text)).toThrow(`column ${text.length - 1}: expected a comma`);
 });
 
-function syntaxErrorAt(line: number, column: number, expected: string): string {
-  return `invalid JSON at line ${line}, column ${column}: expected ${expected}`;
+const truncated = "unexpected end of file; check for a missing closing bracket";
+const unquoted = "unexpected text; keys and strings must be in double quotes";
+const noComma = "expected a comma or a matching closing bracket";
+const unclosed = "the string has no closing quote on this line";
+const badString = "the string has an invalid escape or a control character";
+
+function at(line: number, column: number, problem: string): string {
+  return `invalid JSON at line ${line}, column ${column}: ${problem}`;
 }
 
 test.for([
-  { text: "", fault: /^file is empty \(expected JSON\)$/ },
-  { text: " \n", fault: /^file is empty \(expected JSON\)$/ },
-  {
-    text: '{"a":1',
-    fault: /^unexpected end of file; check for a missing closing bracket or quote$/,
-  },
-  { text: '{"a', fault: /^unexpected end of file; check for a missing closing bracket or quote$/ },
-  {
-    text: '["a\\"]',
-    fault: /^unexpected end of file; check for a missing closing bracket or quote$/,
-  },
-  { text: "{a:1}", fault: syntaxErrorAt(1, 2, "a key in double quotes") },
-  { text: '{"a" 1}', fault: syntaxErrorAt(1, 6, "a colon") },
-  { text: '{"a":1,}', fault: syntaxErrorAt(1, 8, "a key in double quotes") },
-  { text: '{\n  "a": 1\n  "b": 2\n}', fault: syntaxErrorAt(3, 3, '"," or "}"') },
-  { text: "# web\n{}", fault: /expected a value; comments are not allowed in JSON$/ },
-  {
-    text: '{"a":1, // one\n}',
-    fault: /column 9: expected a key .*; comments are not allowed in JSON$/,
-  },
-  { text: "[1,\n]", fault: /line 2, column 1: .*; trailing commas are not allowed$/ },
-  { text: "[1 2]", fault: syntaxErrorAt(1, 4, '"," or "]"') },
-  { text: "[1,]", fault: syntaxErrorAt(1, 4, "a value") },
-  { text: "[01]", fault: syntaxErrorAt(1, 2, "a value") },
-  { text: "[truely]", fault: syntaxErrorAt(1, 2, "a value") },
-  { text: '["a\nb"]', fault: /line 1, column 2: expected a single-line string/ },
-  { text: '["\\x"]', fault: /line 1, column 2: expected a single-line string/ },
-  { text: "[}]", fault: syntaxErrorAt(1, 2, "a value") },
-  { text: "nonsense", fault: syntaxErrorAt(1, 1, "a value") },
-  { text: "}", fault: syntaxErrorAt(1, 1, "a value") },
-])("rejects invalid JSON $text with a descriptive error", ({ text, fault }) => {
-  expect(() => parseFirstJsonValue(text)).toThrow(fault);
+  ["", "file is empty (expected JSON)"],
+  [" \n", "file is empty (expected JSON)"],
+  ['{"a":1', truncated],
+  ["[[1],\n", truncated],
+  ['{"a', at(1, 2, unclosed)],
+  ['["a\\"]', at(1, 2, unclosed)],
+  ['["a\nb"]', at(1, 2, unclosed)],
+  ["{a:1}", at(1, 2, unquoted)],
+  ["{1:1}", at(1, 2, "expected a key in double quotes")],
+  ['{"a" 1}', at(1, 6, "expected a colon")],
+  ['{"a":1,}', at(1, 8, "trailing commas are not allowed")],
+  ["[1,\r\n]", at(2, 1, "trailing commas are not allowed")],
+  ['{\n  "a": 1\n  "b": 2\n}', at(3, 3, noComma)],
+  ["# web\n{}", at(1, 1, "comments are not allowed in JSON")],
+  ['{"a":1, // one\n}', at(1, 9, "comments are not allowed in JSON")],
+  ["[/* one", at(1, 2, "comments are not allowed in JSON")],
+  ["[1}", at(1, 3, noComma)],
+  ["[01]", at(1, 3, noComma)],
+  ["[1.]", at(1, 2, "incomplete number")],
+  ["[truely]", at(1, 2, unquoted)],
+  ['["\\x"]', at(1, 2, badString)],
+  ['["\t"]', at(1, 2, badString)],
+  ["[}]", at(1, 2, "expected a value")],
+  ["nonsense", at(1, 1, unquoted)],
+  ["}", at(1, 1, "expected a value")],
+] as const)("rejects %j with: %s", ([text, message]) => {
+  expect(() => parseFirstJsonValue(text)).toThrow(new OperatorError(message));
 });
 
-describe("findJsonSyntaxError", () => {
-  const isJson = (text: string): boolean => {
-    try {
-      JSON.parse(text);
-      return true;
-    } catch {
-      return false;
-    }
-  };
-
-  test("agrees with JSON.parse on random sequences of JSON tokens", () => {
-    const character = fc.constantFrom(...'[[]]{{}},,::""\\u0123-+.eE tfn \n');
-    const token = fc.constantFrom("true", "null", '"a"', '"a":', "1", "-0.5e3", "[", "]", "{", "}");
-    const sequences = fc.array(fc.oneof(character, token), { maxLength: 12 });
-    fc.assert(
-      fc.property(sequences, (parts) => {
-        // Wrap the input in an array, because trailing data is not a syntax error.
-        const text = `[${parts.join("")}]`;
-        const error = findJsonSyntaxError(text, 0);
-        if (isJson(text)) expect(error).toBeUndefined();
-        else if (error === undefined) expect(parseFirstJsonValue(text)).toBeDefined();
-      }),
-      { numRuns: 2_000 },
-    );
-  });
-
-  test("reports no error for valid JSON", () => {
-    fc.assert(
-      fc.property(fc.json(), (text) => {
-        expect(findJsonSyntaxError(text, 0)).toBeUndefined();
-      }),
-    );
-  });
+test("accepts the same sequences of JSON tokens as JSON.parse", () => {
+  const character = fc.constantFrom(...'[[]]{{}},,::""\\u0123-+.eE tfn \n/*\u00a0');
+  const token = fc.constantFrom("true", "null", '"a"', '"a":', "1", "-0.5e3", "[", "]", "{", "}");
+  const sequences = fc.array(fc.oneof(character, token), { maxLength: 12 });
+  const texts = sequences.map((parts) => `[${parts.join("")}]`);
+  fc.assert(
+    fc.property(fc.oneof(texts, fc.json({ maxDepth: 3 })), (text) => {
+      const valueEnd = findJsonLayout(text)?.valueEnd;
+      if (tryParseJson(text) !== undefined) expect(valueEnd).toBe(text.length);
+      else if (valueEnd !== undefined) expect(parseFirstJsonValue(text)).toBeDefined();
+    }),
+    { numRuns: 2_000 },
+  );
 });
 
 test("does not quote the input in a syntax error", () => {

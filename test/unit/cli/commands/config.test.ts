@@ -138,7 +138,7 @@ describe("config check", () => {
         'Invalid value "many" for GOSSIPD_RETRY_MAX_ATTEMPTS: expected an integer',
         "Error reading '/nonexistent': open /nonexistent: no such file or directory",
         `Error decoding '${a}': '' has invalid keys: nodename, did you mean "node_name"?`,
-        `Error decoding '${b}': unexpected end of file; check for a missing closing bracket or quote`,
+        `Error decoding '${b}': unexpected end of file; check for a missing closing bracket`,
         "Warning: 'query_size_limit' is too low. Setting to 1024",
         "Warning: handler user=ok: ok was not found in the agent's PATH",
         "Invalid event script: Event 'foo' invoking 'x' (flag -event-handler)",

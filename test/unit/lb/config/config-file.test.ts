@@ -520,7 +520,9 @@ describe("readLbConfig", () => {
   test("reports the line and column of a JSON syntax error", () => {
     const file = write('{\n  "balancers": [\n    config\n  ]\n}\n');
     expect(() => readLbConfig(file)).toThrow(
-      new OperatorError(`${file}: invalid JSON at line 3, column 5: expected a value`),
+      new OperatorError(
+        `${file}: invalid JSON at line 3, column 5: unexpected text; keys and strings must be in double quotes`,
+      ),
     );
   });
 

@@ -1,7 +1,6 @@
 import { expect, test } from "vitest";
 import { warnAboutIgnoredJson } from "../../../../src/base/json/ignored-json.js";
-import { tryParseJson } from "../../../../src/base/json/json-object.js";
-import { maxJsonDepth } from "../../../../src/base/json/json-structure.js";
+import { maxJsonDepth, tryParseJson } from "../../../../src/base/json/json-object.js";
 import { parseFirstJsonValue } from "../../../../src/base/json/json-value.js";
 
 function nest(depth: number): string {
@@ -19,7 +18,9 @@ test("accepts the maximum nesting depth and reports the position of the next lev
   expect(() => parseFirstJsonValue(`\n${nest(maxJsonDepth + 1)}`)).toThrow(
     "JSON is nested more than 100 levels deep at line 2, column 101",
   );
+  expect(tryParseJson(nest(maxJsonDepth))).toBeInstanceOf(Array);
   expect(tryParseJson(nest(maxJsonDepth + 1))).toBeUndefined();
+  expect(tryParseJson(nest(100_000))).toBeUndefined();
 });
 
 test("does not count brackets in strings or in trailing data as nesting", () => {
