@@ -1,7 +1,7 @@
+import { styleText } from "node:util";
 import { countCodePoints, padCell } from "../output.js";
 
-const styleCodes = { bold: 1, dim: 2, red: 31, green: 32, yellow: 33 };
-export type TextStyle = keyof typeof styleCodes;
+export type TextStyle = "bold" | "dim" | "red" | "green" | "yellow";
 
 /** Applies ANSI styles to `text`, or returns it unchanged if colours are disabled. */
 export type Colorizer = (text: string, ...styles: readonly TextStyle[]) => string;
@@ -30,10 +30,8 @@ const minColumnWidth = 12;
 
 export function createColorizer(enabled: boolean): Colorizer {
   if (!enabled) return (text) => text;
-  return (text, ...styles) =>
-    styles.length === 0
-      ? text
-      : `\x1b[${styles.map((style) => styleCodes[style]).join(";")}m${text}\x1b[0m`;
+  // The caller has already decided that the terminal takes colours.
+  return (text, ...styles) => styleText([...styles], text, { validateStream: false });
 }
 
 /**
