@@ -1,4 +1,12 @@
-import { constants, lstatSync, readFileSync, realpathSync, statSync } from "node:fs";
+import {
+  closeSync,
+  constants,
+  lstatSync,
+  openSync,
+  readSync,
+  realpathSync,
+  statSync,
+} from "node:fs";
 import { copyFile, link, rename, rm } from "node:fs/promises";
 import { OperatorError } from "../../base/errors.js";
 import { getErrnoCode } from "../../base/system-errors.js";
@@ -13,6 +21,8 @@ import { type OutputFile, openOutputFile, writeAllBytes } from "../../system/out
  */
 export type SnapshotFileSystem = typeof nodeSnapshotFileSystem;
 
+const chunkBytes = 65_536;
+
 export const nodeSnapshotFileSystem = {
   /** Returns the type of the file at `path`, following symlinks. */
   kindOf(path: string): "nothing" | "file" | "directory" | "other" {
@@ -22,11 +32,21 @@ export const nodeSnapshotFileSystem = {
     if (stats.isFile()) return "file";
     return stats.isDirectory() ? "directory" : "other";
   },
-  /** Reads a whole file. Throws if it is larger than `limit` bytes. */
-  read(path: string, limit: number): Bytes {
+  /** Reads a file in chunks. Throws if it is larger than `limit` bytes. */
+  *read(path: string, limit: number): Iterable<Bytes> {
     const { size } = statSync(path);
     if (size > limit) throw new OperatorError(`file is too large to be a snapshot (${size} bytes)`);
-    return readFileSync(path);
+    const fd = openSync(path, "r");
+    try {
+      for (;;) {
+        const chunk = new Uint8Array(chunkBytes);
+        const length = readSync(fd, chunk);
+        if (length === 0) return;
+        yield chunk.subarray(0, length);
+      }
+    } finally {
+      closeSync(fd);
+    }
   },
   realPath: (path: string): string => realpathSync(path),
   /** Opens a file for appending, creating it with `mode` if it does not exist. */

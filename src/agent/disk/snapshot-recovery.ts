@@ -6,17 +6,17 @@ import { getErrnoCode } from "../../base/system-errors.js";
 import type { Bytes, Instant } from "../../base/units.js";
 import {
   formatCompactedSnapshot,
-  replaySnapshot,
   SnapshotAccumulator,
-  type SnapshotReplay,
   type SnapshotState,
 } from "../../serf/snapshot/snapshot.js";
+import type { SnapshotReplay } from "../../serf/snapshot/snapshot-replay.js";
 import { findCorruptFileBackupPath } from "../../system/files/quarantine.js";
 import { requiresInPlaceWrite } from "../../system/files/write-in-place.js";
 import { trySyscall } from "../../system/paths.js";
 import { describeExpectedError } from "../../system/system-errors.js";
 import { scheduleTimeout } from "../../system/timers.js";
-import { decodeText, encodeText } from "../../wire/text.js";
+import { concatBytes } from "../../wire/bytes.js";
+import { encodeText } from "../../wire/text.js";
 import type { Settings } from "../config/settings.js";
 import { monotonicNow } from "../net/sockets/driver.js";
 import {
@@ -26,6 +26,7 @@ import {
   snapshotFileExists,
 } from "./snapshot-disk.js";
 import { getSnapshotCompactionPath, SnapshotFile, type SnapshotFileDeps } from "./snapshot-file.js";
+import { replayChunks, type SnapshotContent } from "./snapshot-reader.js";
 
 /** File mode of a new snapshot. As in Serf, the file is world-readable. */
 const defaultMode = 0o644;
@@ -35,8 +36,6 @@ const defaultMode = 0o644;
  * members takes less than a tenth of this.
  */
 const maxSnapshotBytes = 256 * 1_048_576;
-
-const lineFeed = 0x0a;
 
 /**
  * Maximum number of characters of an unrecognized line to log, enough to identify what the file
@@ -105,12 +104,11 @@ export async function openSnapshot(
   const { disk, log } = deps;
   const ctx = { ...deps, path };
   const isNew = await prepareSnapshotPath(ctx);
-  const content = isNew ? new Uint8Array() : readSnapshot(ctx);
-  const bytes = content ?? new Uint8Array();
-  const end = bytes.lastIndexOf(lineFeed) + 1;
-  const text = decodeText(bytes.subarray(0, end));
-  const state = replaySnapshot(text, rejoinAfterLeave);
-  if (!rejoinAfterLeave && text.lastIndexOf("\nleave\n") > text.lastIndexOf("\nalive: ")) {
+  const empty = replayChunks([], rejoinAfterLeave);
+  const content = isNew ? empty : readSnapshot(ctx, rejoinAfterLeave);
+  const { isTorn, length: end, replayer } = content ?? empty;
+  const state = replayer.getResult();
+  if (!rejoinAfterLeave && replayer.hasLeft) {
     log.info(
       { path },
       "not rejoining the members in the snapshot, because this agent left the cluster; use -rejoin to rejoin after a leave",
@@ -121,7 +119,6 @@ export async function openSnapshot(
       line.length > maxLoggedLineLength ? `${line.slice(0, maxLoggedLineLength)}...` : line;
     log.warn({}, `Unrecognized snapshot line: ${excerpt}`);
   }
-  const isTorn = bytes.length > end;
   if (isTorn) log.warn({ path }, "ignoring incomplete last line of snapshot");
   if (content === undefined && !(await quarantineSnapshot(ctx))) return { state, file: undefined };
   try {
@@ -170,9 +167,12 @@ async function prepareSnapshotPath({ disk, log, path }: RecoveryContext): Promis
   }
 }
 
-function readSnapshot({ disk, log, path }: RecoveryContext): Bytes | undefined {
+function readSnapshot(
+  { disk, log, path }: RecoveryContext,
+  rejoinAfterLeave: boolean,
+): SnapshotContent | undefined {
   try {
-    return disk.read(path, maxSnapshotBytes);
+    return replayChunks(disk.read(path, maxSnapshotBytes), rejoinAfterLeave);
   } catch (error) {
     log.error({ path, reason: describeExpectedError(error) }, "failed to read snapshot");
     return undefined;
@@ -220,7 +220,8 @@ async function replaceDamaged(
     if (!requiresInPlaceWrite(getErrnoCode(error))) throw error;
     // The backup may be a hard link to the file that is about to be overwritten, so replace it with
     // a copy.
-    await writeSyncedFile(disk, backupPath, mode, disk.read(path, maxSnapshotBytes));
+    const original = concatBytes([...disk.read(path, maxSnapshotBytes)]);
+    await writeSyncedFile(disk, backupPath, mode, original);
     await disk.rewrite(path, bytes);
   }
   log.warn({ path, backup: backupPath }, "saved a backup of the corrupt snapshot");

@@ -17,7 +17,7 @@ const clockFields = {
 
 export type SnapshotClockKind = keyof typeof clockFields;
 
-const clockKinds = Object.keys(clockFields) as readonly SnapshotClockKind[];
+export const clockKinds = Object.keys(clockFields) as readonly SnapshotClockKind[];
 
 /** The state obtained by replaying a snapshot file. Each clock holds the last witnessed time. */
 export interface SnapshotState {
@@ -34,15 +34,6 @@ export interface SnapshotState {
   readonly rewoundFrom?: LamportTime | undefined;
   readonly queryClock: LamportTime;
 }
-
-/** The result of replaying a snapshot file. */
-export interface SnapshotReplay extends SnapshotState {
-  /** Unrecognized lines that were skipped. */
-  readonly unknown: readonly string[];
-}
-
-/** Maximum number of unrecognized lines to report. Further ones are skipped silently. */
-const maxReportedLines = 16;
 
 /**
  * Formats a record as a newline-terminated line. Returns undefined if the name contains a newline,
@@ -69,23 +60,6 @@ export function parseSnapshotRecord(line: string): SnapshotRecord | "nothing" | 
   const kind = clockKinds.find((clock) => clock === label);
   const ltime = /^\d+$/.test(rest) ? Number(rest) : Number.NaN;
   return kind !== undefined && Number.isSafeInteger(ltime) ? { kind, ltime } : undefined;
-}
-
-/**
- * Replays a snapshot file. Text after the last newline is an incomplete write and is ignored. A
- * leave record discards all earlier state unless `rejoinAfterLeave` is set.
- */
-export function replaySnapshot(text: string, rejoinAfterLeave: boolean): SnapshotReplay {
-  const accumulator = new SnapshotAccumulator(rejoinAfterLeave);
-  const unknown: string[] = [];
-  for (const line of moveCompactedClocksFirst(text.split("\n").slice(0, -1))) {
-    const record = parseSnapshotRecord(line);
-    if (record === "nothing") continue;
-    if (record !== undefined) accumulator.add(record);
-    else if (unknown.length < maxReportedLines) unknown.push(line);
-  }
-  const { alive, clock, eventClock, joinedAfterEventClock, queryClock, rewoundFrom } = accumulator;
-  return { alive, joinedAfterEventClock, clock, eventClock, rewoundFrom, queryClock, unknown };
 }
 
 /**
@@ -124,18 +98,6 @@ export function formatCompactedSnapshot(state: SnapshotState): string {
 /** Returns the file size at which the snapshot should be compacted. */
 export function getCompactionThresholdBytes(aliveCount: number): number {
   return Math.max(131_072, 256 * aliveCount);
-}
-
-/**
- * When Serf compacts a file, it writes the three clocks after the members,
- * however old they are. They are therefore replayed first.
- */
-function moveCompactedClocksFirst(lines: readonly string[]): readonly string[] {
-  const start = lines.findIndex((line) => !line.startsWith("alive: "));
-  if (!clockKinds.every((kind, index) => lines[start + index]?.startsWith(`${kind}: `)))
-    return lines;
-  const clocks = lines.slice(start, start + clockKinds.length);
-  return clocks.concat(lines.toSpliced(start, clockKinds.length));
 }
 
 /** Parses a name, which may contain spaces, followed by `ip:port` or `[ip]:port`. */

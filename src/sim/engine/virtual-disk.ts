@@ -4,10 +4,9 @@ import {
   formatCompactedSnapshot,
   formatSnapshotRecord,
   getCompactionThresholdBytes,
-  replaySnapshot,
   type SnapshotRecord,
-  type SnapshotReplay,
 } from "../../serf/snapshot/snapshot.js";
+import { replaySnapshot, type SnapshotReplay } from "../../serf/snapshot/snapshot-replay.js";
 
 /** Maximum time for which lines are buffered, matching the agent's snapshot file. */
 const flushInterval: Millis = 500;

@@ -9,10 +9,10 @@ import { Serf } from "../../../src/serf/serf.js";
 import {
   formatCompactedSnapshot,
   formatSnapshotRecord,
-  replaySnapshot,
   type SnapshotRecord,
   type SnapshotState,
 } from "../../../src/serf/snapshot/snapshot.js";
+import { replaySnapshot } from "../../../src/serf/snapshot/snapshot-replay.js";
 import { ClusterSimulator, type SimNode } from "../../../src/sim/engine/cluster-simulator.js";
 import { defaultNetworkConditions, type NetworkFault } from "../../../src/sim/engine/network.js";
 import type { SimProcess } from "../../../src/sim/engine/sim-process.js";

@@ -76,9 +76,9 @@ export class MemoryDisk implements SnapshotFileSystem {
     return this.files.has(path) ? "file" : "nothing";
   }
 
-  read(path: string): Bytes {
+  read(path: string): Iterable<Bytes> {
     this.#throwIfFailing("read");
-    return this.#getByPath(path).content;
+    return [this.#getByPath(path).content];
   }
 
   realPath(path: string): string {

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { seconds } from "../../../src/base/units.js";
 import { LamportClock } from "../../../src/serf/lamport-clock.js";
-import { replaySnapshot } from "../../../src/serf/snapshot/snapshot.js";
+import { replaySnapshot } from "../../../src/serf/snapshot/snapshot-replay.js";
 import { encodeQueryFilter, encodeSerfMessage } from "../../../src/wire/serf-codec.js";
 import type { QueryMessage, SerfMessage } from "../../../src/wire/serf-messages.js";
 import { startRecordedQuery } from "../../support/cluster/query-recorder.js";

@@ -1,5 +1,6 @@
 import { beforeEach, describe, expect, test, vi } from "vitest";
-import { formatSnapshotRecord, replaySnapshot } from "../../../../src/serf/snapshot/snapshot.js";
+import { formatSnapshotRecord } from "../../../../src/serf/snapshot/snapshot.js";
+import { replaySnapshot } from "../../../../src/serf/snapshot/snapshot-replay.js";
 import { UserEventManager } from "../../../../src/serf/user-events.js";
 import {
   type ClusterNode,

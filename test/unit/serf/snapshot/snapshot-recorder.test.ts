@@ -3,8 +3,8 @@ import { acceptAll } from "../../../../src/serf/remote-filter.js";
 import {
   formatCompactedSnapshot,
   formatSnapshotRecord,
-  replaySnapshot,
 } from "../../../../src/serf/snapshot/snapshot.js";
+import { replaySnapshot } from "../../../../src/serf/snapshot/snapshot-replay.js";
 import { timingProfiles } from "../../../../src/swim/config.js";
 import { encodeQueryFilter } from "../../../../src/wire/serf-codec.js";
 import { emptySnapshot } from "../../../support/cluster/serf-cluster.js";

@@ -8,10 +8,10 @@ import {
   formatSnapshotRecord,
   getCompactionThresholdBytes,
   parseSnapshotRecord,
-  replaySnapshot,
   type SnapshotRecord,
 } from "../../../../src/serf/snapshot/snapshot.js";
 import { toSnapshotRecord } from "../../../../src/serf/snapshot/snapshot-recorder.js";
+import { replaySnapshot } from "../../../../src/serf/snapshot/snapshot-replay.js";
 import { createSerfPeer } from "../../../support/members.js";
 
 const recorded = JSON.parse(
