@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2154
-# Part of ./record. Records, in stored/edge, what releases store since 0.2: the maintenance marker,
+# Part of ./record. Records, in stored/edge, the maintenance marker,
 # paused balancers, adopted lines, a reload fallback, and services.
 edge=$run/edge
 mkdir "$edge"

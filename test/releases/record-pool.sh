@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2154
-# Part of ./record. Records, in stored/pool, the state directory of a handler pool, which exists since 0.4.
+# Part of ./record. Records, in stored/pool, the state directory of a handler pool.
 pool=$run/pool
 mkdir "$pool"
 pool_cli() { SERF_RPC_ADDR=$net.21:7373 gossipd "$@"; }

@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2154
-# Part of ./record. Records, in stored/replay, a snapshot whose event clock was moved back, which exists since 1.0.3.
+# Part of ./record. Records, in stored/replay, a snapshot whose event clock was moved back.
 # The agent stops during the first of three user events, and defers the other two to its next start.
 replay=$run/replay
 mkdir "$replay"

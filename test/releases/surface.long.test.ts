@@ -1,13 +1,15 @@
-import { readFileSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { beforeAll, expect, test } from "vitest";
 import { hasFullLoopbackRange, requireLoopbackRange } from "../support/harness/loopback.js";
 import { withAgent } from "./live/agent.js";
 import { observeSurface } from "./live/observe.js";
+import { listManualFacts, pathsSubject } from "./manual.js";
+import { type Fact, findBrokenFacts, readSnapshot } from "./snapshot.js";
 
 const root = resolve(import.meta.dirname, "../..");
 
-let observed: readonly string[];
+let observed: readonly Fact[];
 let clusterStatus: string;
 
 beforeAll(async () => {
@@ -22,9 +24,11 @@ beforeAll(async () => {
 // from the snapshot, and add the upgrade step to the changelog.
 test("the current build has everything in the previous release's snapshot", () => {
   requireLoopbackRange();
-  const snapshot = readFileSync(join(root, "test/fixtures/baseline/surface.txt"), "utf8");
-  const recorded = snapshot.trimEnd().split("\n");
-  expect(recorded.filter((line) => !observed.includes(line))).toEqual([]);
+  const recorded = readSnapshot();
+  const paths = recorded.filter(
+    ([subject, path]) => subject === pathsSubject && existsSync(join(root, path)),
+  );
+  expect(findBrokenFacts(recorded, [...observed, ...listManualFacts(root), ...paths])).toEqual([]);
 });
 
 test("piped lb status -all prints only rows and summaries for a healthy cluster", () => {

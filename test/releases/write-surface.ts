@@ -1,9 +1,14 @@
-// Usage: write-surface BUILT_RELEASE BASELINE_DIRECTORY. The script `record` bundles and runs this file.
+// Usage: write-surface BUILT_RELEASE VERSION SNAPSHOT_FILE. The script `record` bundles and runs this file.
 import { writeFileSync } from "node:fs";
-import { join } from "node:path";
 import { withAgent } from "./live/agent.js";
 import { observeSurface } from "./live/observe.js";
+import { listManualFacts, listManualPaths, pathsSubject } from "./manual.js";
+import { formatSnapshot, listFacts } from "./snapshot.js";
 
-const [root = "", baseline = ""] = process.argv.slice(2);
-const lines = await withAgent(root, observeSurface);
-writeFileSync(join(baseline, "surface.txt"), `${lines.join("\n")}\n`);
+const [root = "", version = "", file = ""] = process.argv.slice(2);
+const facts = [
+  ...(await withAgent(root, observeSurface)),
+  ...listManualFacts(root),
+  ...listFacts(pathsSubject, listManualPaths(root)),
+];
+writeFileSync(file, formatSnapshot(version, facts));

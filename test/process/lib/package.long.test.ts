@@ -5,7 +5,8 @@ import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import manifest from "../../../package.json" with { type: "json" };
 import { optionsByName } from "../../../src/lib/embedded.js";
-import { docPages, readCodeBlocks, readDocPage } from "../../support/docs/doc-pages.js";
+import { listManualPaths } from "../../releases/manual.js";
+import { readCodeBlocks } from "../../support/docs/doc-pages.js";
 import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
@@ -54,8 +55,7 @@ test("the package contains only bundles, type declarations, handlers, docs and l
 });
 
 test("the package has every path that the manual passes to `gossipd path`", () => {
-  const manual = docPages.map(readDocPage).join("\n");
-  const named = Array.from(manual.matchAll(/gossipd path ([a-z][\w./-]*\w)/g), ([, path]) => path);
+  const named = listManualPaths(root);
   const isShipped = (path: string) => files.some((file) => `${file}/`.startsWith(`${path}/`));
   expect(named).toContain("handlers/reload-haproxy.sh");
   expect(named.filter((path) => !isShipped(path))).toEqual([]);

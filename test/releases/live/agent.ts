@@ -7,7 +7,7 @@ import { freshNet } from "../../support/harness/loopback.js";
 import { createTempDir } from "../../support/harness/temp-dir.js";
 import { eventually } from "../../support/harness/waiting.js";
 
-type Environment = Readonly<Record<string, string>>;
+export type Environment = Readonly<Record<string, string>>;
 
 interface CommandResult {
   readonly code: number;

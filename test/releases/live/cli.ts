@@ -1,17 +1,19 @@
-import { type RunningAgent, rpcToken } from "./agent.js";
-import { listFieldPaths } from "./sample.js";
+import { type Fact, listFacts } from "../snapshot.js";
+import { type Environment, type RunningAgent, rpcToken } from "./agent.js";
+import { listFieldPaths } from "./field-paths.js";
 
 /** Lists the commands and flags from the fish completion script. */
-export async function flagLines({ run }: RunningAgent): Promise<string[]> {
+export async function observeFlags({ run }: RunningAgent): Promise<Fact[]> {
   const { stdout } = await run(["completion", "fish"]);
   const line = /^complete .* -n '\w+_in ([^']+)' -(?:s|o) (\S+) -d '(?:[^'\\]|\\.)*'( -r)?/gm;
-  return Array.from(stdout.matchAll(line), ([, command, flag, value]) =>
-    `flag ${command} -${flag} ${value === undefined ? "" : "VALUE"}`.trimEnd(),
-  );
+  return Array.from(stdout.matchAll(line), ([, command, flag, value]) => [
+    `Flags of gossipd ${command}`,
+    value === undefined ? `-${flag}` : `-${flag}=VALUE`,
+  ]);
 }
 
 /** Lists the configuration keys and their environment variables. */
-export async function settingLines({ run }: RunningAgent): Promise<string[]> {
+export async function observeSettings({ run }: RunningAgent): Promise<Fact[]> {
   const keys = Object.keys(JSON.parse((await run(["config", "show", "-format=json"])).stdout));
   const names = keys.map((key) => `GOSSIPD_${key.toUpperCase().replaceAll(/\W/g, "_")}`);
   const set = Object.fromEntries([...names, "GOSSIPD_CONFIG"].map((name) => [name, "?"]));
@@ -19,14 +21,15 @@ export async function settingLines({ run }: RunningAgent): Promise<string[]> {
   const unknown = new Set(
     Array.from(stdout.matchAll(/variable (\w+) is unknown/g), ([, name]) => name),
   );
-  return [
-    ...keys.map((key) => `key ${key}`),
-    ...Object.keys(set).flatMap((name) => (unknown.has(name) ? [] : [`variable ${name}`])),
-  ];
+  const known = Object.keys(set).filter((name) => !unknown.has(name));
+  return [...listFacts("Configuration keys", keys), ...listFacts("Configuration variables", known)];
 }
 
 /** Command lines whose exit codes scripts rely on. */
 const commandLines = [
+  // These run first so that the others find the agent in a steady state.
+  "wait -timeout=20s -settled",
+  "wait -timeout=20s -lb-applied",
   "",
   "-h",
   "bogus",
@@ -49,36 +52,40 @@ const commandLines = [
   "handlers rerun 99",
 ];
 
-export async function exitCodeLines({ run, ip, unusedIp }: RunningAgent): Promise<string[]> {
-  const describeExitCode = async (text: string, prefix = "SERF", address = ip): Promise<string> => {
-    const env = { [`${prefix}_RPC_ADDR`]: `${address}:7373`, [`${prefix}_RPC_AUTH`]: rpcToken };
+export async function observeExitCodes({
+  clientEnv,
+  ip,
+  run,
+  unusedIp,
+}: RunningAgent): Promise<Fact[]> {
+  const observe = async (text: string, env: Environment, condition = ""): Promise<Fact> => {
     const { code } = await run(text.split(" ").filter(Boolean), env);
-    return `exit code ${code} of "${`gossipd ${text}`.trim()}"`;
+    return [`Exit code ${code}${condition}`, `gossipd ${text}`.trim()];
   };
-  // These run first so that the others find the agent in a steady state.
-  const lines = [
-    await describeExitCode("wait -timeout=20s -settled"),
-    await describeExitCode("wait -timeout=20s -lb-applied"),
-  ];
+  const facts: Fact[] = [];
   // One at a time, because twenty processes can starve the agent until `health` or a query times out.
-  for (const text of commandLines) lines.push(await describeExitCode(text));
+  for (const text of commandLines) facts.push(await observe(text, clientEnv));
+  const ownVariables = { GOSSIPD_RPC_ADDR: `${ip}:7373`, GOSSIPD_RPC_AUTH: rpcToken };
   return [
-    ...lines,
-    `${await describeExitCode("members", "GOSSIPD")} with GOSSIPD_RPC_ADDR and GOSSIPD_RPC_AUTH`,
-    `${await describeExitCode("members", "SERF", unusedIp)} without an agent`,
+    ...facts,
+    await observe("members", ownVariables, " with GOSSIPD_RPC_ADDR and GOSSIPD_RPC_AUTH"),
+    await observe("members", { SERF_RPC_ADDR: `${unusedIp}:7373` }, " without an agent"),
   ];
 }
 
-/** Balancers compare pool versions with each other, so every release must compute the same one. */
-export async function poolVersionLines({ run, clientEnv }: RunningAgent): Promise<string[]> {
-  const { balancers } = JSON.parse((await run(["lb", "status", "-format=json"], clientEnv)).stdout);
-  return balancers.map(({ version }: { version: string }) => `balancers call this pool ${version}`);
-}
-
-/** The keys of `info` come from maps, so its type does not name them. Tags and handlers are user data. */
-export async function infoLines({ run, clientEnv }: RunningAgent): Promise<string[]> {
-  const info = JSON.parse((await run(["info", "-format=json"], clientEnv)).stdout);
-  return listFieldPaths({ ...info, tags: {}, event_handlers: {} }).map(
-    (path) => `info prints ${path}`,
-  );
+export async function observeJsonOutput({ run, clientEnv }: RunningAgent): Promise<Fact[]> {
+  const runJson = async (...args: string[]) =>
+    JSON.parse((await run([...args, "-format=json"], clientEnv)).stdout);
+  const listFields = (command: string, output: unknown): Fact[] =>
+    listFacts(`JSON of gossipd ${command}`, listFieldPaths(output));
+  const status = await runJson("lb", "status");
+  return [
+    ...listFields("members", await runJson("members")),
+    // The handlers are the user's data.
+    ...listFields("info", { ...(await runJson("info")), event_handlers: {} }),
+    // The HTTP schema LbStatus has the inner fields.
+    ...listFacts("JSON of gossipd lb status", Object.keys(status)),
+    // Balancers compare pool versions with each other, so both releases must compute the same one.
+    ["Pool version", status.balancers[0].version],
+  ];
 }

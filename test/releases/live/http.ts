@@ -1,4 +1,5 @@
 import type { Schema } from "../../support/http/json-schema.js";
+import { type Fact, listFacts } from "../snapshot.js";
 import type { RunningAgent } from "./agent.js";
 
 interface Operation {
@@ -6,40 +7,57 @@ interface Operation {
   readonly responses: Readonly<Record<string, unknown>>;
 }
 
-/** Lists the routes and schemas of the OpenAPI document, and the metrics. */
-export async function httpLines({ get }: RunningAgent): Promise<string[]> {
+/** Lists the routes and schemas of the OpenAPI document. */
+export async function observeHttpApi({ get }: RunningAgent): Promise<Fact[]> {
   const { components, paths } = JSON.parse(await get("/v1/openapi.json")) as {
     paths: Readonly<Record<string, Readonly<Record<string, Operation>>>>;
     components: { schemas: Readonly<Record<string, Schema>> };
   };
-  const metrics = await get("/metrics");
+  const routes = Object.entries(paths).flatMap(([path, methods]) =>
+    Object.entries(methods).flatMap(([method, { parameters = [], responses }]) =>
+      listFacts(`HTTP ${method.toUpperCase()} ${path}`, [
+        ...Object.keys(responses).map((status) => `status ${status}`),
+        ...parameters.map(({ name }) => `parameter ${name}`),
+      ]),
+    ),
+  );
+  const schemas = Object.entries(components.schemas).flatMap(([name, schema]) =>
+    listSchemaFacts(schema, name),
+  );
+  return [...routes, ...schemas];
+}
+
+/** Lists the fields and enumerated values of a schema. A question mark follows an optional field. */
+function listSchemaFacts(schema: Schema, path: string): Fact[] {
+  const { anyOf = [], items, oneOf = [], properties = {}, required = [] } = schema;
+  const fields = Object.keys(properties).map((name) =>
+    required.includes(name) ? name : `${name}?`,
+  );
   return [
-    ...Object.entries(paths).flatMap(([path, methods]) =>
-      Object.entries(methods).flatMap(([method, { parameters = [], responses }]) => {
-        const name = `http ${method.toUpperCase()} ${path}`;
-        const statuses = Object.keys(responses).map((status) => `${name} gives ${status}`);
-        return [...statuses, ...parameters.map((parameter) => `${name} takes ${parameter.name}`)];
-      }),
+    ...listFacts(`HTTP schema ${path}`, fields),
+    ...listFacts(
+      `HTTP schema ${path}`,
+      (schema.enum ?? []).map((value) => JSON.stringify(value)),
     ),
-    ...Object.entries(components.schemas).flatMap(([name, schema]) =>
-      schemaLines(schema, `http ${name}`),
-    ),
-    ...Array.from(metrics.matchAll(/^# TYPE (.*)$/gm), ([, type]) => `metric ${type}`),
-    ...Array.from(metrics.matchAll(/^(\w+)\{(.*)\} /gm)).flatMap(([, name, labels = ""]) =>
-      Array.from(labels.matchAll(/(\w+)="/g), ([, label]) => `metric ${name} has ${label}`),
+    ...[...anyOf, ...oneOf].flatMap((choice) => listSchemaFacts(choice, path)),
+    ...(items === undefined ? [] : listSchemaFacts(items, `${path}[]`)),
+    ...Object.entries(properties).flatMap(([name, inner]) =>
+      listSchemaFacts(inner, `${path}.${name}`),
     ),
   ];
 }
 
-function schemaLines(schema: Schema, path: string): string[] {
-  const { anyOf = [], items, oneOf = [], properties = {}, required = [] } = schema;
+export async function observeMetrics({ get }: RunningAgent): Promise<Fact[]> {
+  const metrics = await get("/metrics");
+  const types = Array.from(metrics.matchAll(/^# TYPE (\w+) (\w+)$/gm));
+  const samples = Array.from(metrics.matchAll(/^(\w+)\{(.*)\} /gm));
   return [
-    ...(schema.enum ?? []).map((value) => `${path} may be ${JSON.stringify(value)}`),
-    ...[...anyOf, ...oneOf].flatMap((choice) => schemaLines(choice, path)),
-    ...(items === undefined ? [] : schemaLines(items, `${path}[]`)),
-    ...Object.entries(properties).flatMap(([name, inner]) => [
-      `${path}.${name}${required.includes(name) ? "" : "?"}`,
-      ...schemaLines(inner, `${path}.${name}`),
-    ]),
+    ...types.map(([, name = "", type]): Fact => [`Metrics of type ${type}`, name]),
+    ...samples.flatMap(([, name = "", labels = ""]) =>
+      Array.from(
+        labels.matchAll(/(\w+)="/g),
+        ([, label]): Fact => [`Metrics with the label ${label}`, name],
+      ),
+    ),
   ];
 }

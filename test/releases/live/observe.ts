@@ -1,20 +1,20 @@
+import type { Fact } from "../snapshot.js";
 import type { RunningAgent } from "./agent.js";
-import { exitCodeLines, flagLines, infoLines, poolVersionLines, settingLines } from "./cli.js";
-import { handlerLines } from "./handlers.js";
-import { httpLines } from "./http.js";
-import { rpcLines } from "./rpc.js";
+import { observeExitCodes, observeFlags, observeJsonOutput, observeSettings } from "./cli.js";
+import { observeHandlers } from "./handlers.js";
+import { observeHttpApi, observeMetrics } from "./http.js";
+import { observeRpc } from "./rpc.js";
 
-/** Lists the public interfaces of a running agent and its CLI, one fact per line, sorted. */
-export async function observeSurface(agent: RunningAgent): Promise<readonly string[]> {
-  const parts = [
-    await flagLines(agent),
-    await settingLines(agent),
-    await exitCodeLines(agent),
-    await poolVersionLines(agent),
-    await infoLines(agent),
-    await rpcLines(agent),
-    await httpLines(agent),
-    await handlerLines(agent),
+/** Lists the public interfaces of a running agent and its CLI. */
+export async function observeSurface(agent: RunningAgent): Promise<Fact[]> {
+  return [
+    ...(await observeFlags(agent)),
+    ...(await observeSettings(agent)),
+    ...(await observeExitCodes(agent)),
+    ...(await observeJsonOutput(agent)),
+    ...(await observeRpc(agent)),
+    ...(await observeHttpApi(agent)),
+    ...(await observeMetrics(agent)),
+    ...(await observeHandlers(agent)),
   ];
-  return [...new Set(parts.flat())].sort();
 }

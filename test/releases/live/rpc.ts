@@ -1,7 +1,8 @@
 import { eventually } from "../../support/harness/waiting.js";
 import { RawRpcClient } from "../../support/rpc/raw-client.js";
+import { type Fact, listFacts } from "../snapshot.js";
 import { type RunningAgent, rpcToken } from "./agent.js";
-import { isRecord, listFieldPaths } from "./sample.js";
+import { isRecord, listFieldPaths } from "./field-paths.js";
 
 const nanosPerMilli = 1_000_000;
 
@@ -17,10 +18,6 @@ const requests: readonly (readonly [string, object?])[] = [
   ["install-key", { Key: "5K9OtfP7efFrNKe5WCQvXvnaXJ5cWP0SvXiwe0kkjM4=" }],
   ["remove-key", { Key: "5K9OtfP7efFrNKe5WCQvXvnaXJ5cWP0SvXiwe0kkjM4=" }],
   ["use-key", { Key: "HvY8ubRZMgafUOWvrOadwOckVa1wN3QWAo46FVKbVN8=" }],
-  ...["application", "members", "self", "view"].map(
-    (Topic) => ["ask", { Topic, Body: "{}" }] as const,
-  ),
-  ["ask", { Topic: "reach", Body: '{"node":"a"}' }],
 ];
 
 /** Built-in queries and their payloads. */
@@ -36,7 +33,7 @@ const queries: readonly (readonly [string, string])[] = [
 ];
 
 /** Lists the fields of the responses to each RPC command. */
-export async function rpcLines({ get, ip }: RunningAgent): Promise<string[]> {
+export async function observeRpc({ get, ip }: RunningAgent): Promise<Fact[]> {
   // The load balancer sets its tag some time after the start, and the responses list the tags.
   await eventually("the balancer tag is set", async () =>
     (await get("/v1/members")).includes('"balancer":'),
@@ -44,15 +41,13 @@ export async function rpcLines({ get, ip }: RunningAgent): Promise<string[]> {
   const client = await RawRpcClient.connect(7373, { host: ip });
   const requestNames: string[] = [];
   const send = (command: string, body?: object, name = command): void => {
-    client.request(command, requestNames.push(`rpc ${name}`) - 1, body);
+    client.request(command, requestNames.push(name) - 1, body);
   };
   send("handshake", { Version: 1 });
   send("auth", { AuthKey: rpcToken });
   send("stream", { Type: "*" });
   send("monitor", { LogLevel: "DEBUG" });
-  for (const [command, body] of requests) {
-    send(command, body, command === "ask" ? `ask ${Object.values(body ?? {})[0]}` : command);
-  }
+  for (const [command, body] of requests) send(command, body);
   for (const [Name, text] of queries) {
     const defaults = { FilterNodes: [], FilterTags: {}, RelayFactor: 0, RequestAck: true };
     const Payload = Buffer.from(text);
@@ -61,28 +56,27 @@ export async function rpcLines({ get, ip }: RunningAgent): Promise<string[]> {
   send("tags", { Tags: { zone: "a" }, DeleteTags: [] });
   send("event", { Name: "deploy", Payload: Buffer.from("v2"), Coalesce: false });
   send("query", { Name: "load", Timeout: 3_000 * nanosPerMilli }, "query load");
-  const lines = new Set<string>();
+  const facts: Fact[] = [];
   let [current, missing] = ["", queries.length + 2];
   while (missing > 0) {
     const [value] = await client.read(1);
     if (isRecord(value) && "Seq" in value) {
       current = requestNames[Number(value.Seq)] ?? "";
-      lines.add(`${current}${value.Error === "" ? "" : ` fails: ${value.Error}`}`);
+      if (value.Error === "") facts.push(["RPC commands", current]);
       continue;
     }
-    for (const field of listFieldPaths(withParsedJson(value)))
-      lines.add(`${current} gives ${field}`);
+    facts.push(...listFacts(`RPC response to ${current}`, listFieldPaths(withParsedJson(value))));
     if (isRecord(value) && (value.Type === "done" || value.Event === "member-update")) missing -= 1;
   }
   client.destroy();
-  return [...lines];
+  return facts;
 }
 
-/** Adds the JSON lines in a record's `Body` or `Payload` to the record, as the field `JSON`. */
+/** Adds the JSON lines in a record's `Payload` to the record, as the field `JSON`. */
 function withParsedJson(value: unknown): unknown {
   if (!isRecord(value)) return value;
-  const { Body, Payload } = value;
-  const text = Body ?? (Payload === null ? "" : Buffer.from(String(Payload).slice(4), "hex"));
+  const { Payload } = value;
+  const text = Payload === null ? "" : Buffer.from(String(Payload).slice(4), "hex");
   const lines = String(text)
     .split("\n")
     .filter((line) => line.startsWith("{"));
