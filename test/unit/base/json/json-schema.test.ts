@@ -60,6 +60,34 @@ describe("parsing", () => {
   });
 });
 
+describe("documents from other releases", () => {
+  const counted = json.object({ n: json.count.orElse(7) });
+  const items = json.lenientArray(json.object({ kind: json.oneOf("a", "b") }));
+  const row = json.tuple({ name: json.string, times: json.count.orElse(1) });
+
+  test.for<[string, json.Schema<unknown>, string, unknown]>([
+    ["uses the fallback for a field that is not written yet", counted, "{}", { n: 7 }],
+    ["uses the fallback for null", counted, '{"n":null}', { n: 7 }],
+    ["uses the fallback for a field whose type has changed", counted, '{"n":[1]}', { n: 7 }],
+    ["keeps a zero instead of the fallback", counted, '{"n":0}', { n: 0 }],
+    ["skips an item of a new kind", items, '[{"kind":"c"},{"kind":"a","x":1}]', [{ kind: "a" }]],
+    ["rejects an object in place of a lenient array", items, "{}", undefined],
+    ["ignores additional elements of a tuple", row, '["a",2,"new"]', { name: "a", times: 2 }],
+    ["fills in the missing elements of a tuple", row, '["a"]', { name: "a", times: 1 }],
+    [
+      "keeps tags that are named like properties of every object",
+      json.lenientStringMap,
+      '{"constructor":"a","__proto__":"b"}',
+      new Map([
+        ["constructor", "a"],
+        ["__proto__", "b"],
+      ]),
+    ],
+  ])("%s", ([, schema, text, expected]) => {
+    expect(schema.parseText(text)).toStrictEqual(expected);
+  });
+});
+
 test("the JSON Schema requires fields that are not optional, and refers to named schemas", () => {
   const components: json.Components = {};
   const schema = json.object({
