@@ -113,30 +113,14 @@ function readKeyringFile(path: string, warn?: WarningCallback): readonly string[
   );
 }
 
-/**
- * Decodes a key in padded standard base64, ignoring line breaks. Throws {@link OperatorError} with
- * the same message and byte offset as Go's decoder.
- */
-export function decodeEncryptionKey(text: string): Bytes {
-  const offset = findIllegalByte(Buffer.from(text).toString("latin1"));
-  if (offset !== undefined) throw new OperatorError(`illegal base64 data at input byte ${offset}`);
-  return new Uint8Array(Buffer.from(text, "base64"));
-}
+/** Matches padded base64 up to the first character or incomplete group that is not valid. */
+const validBase64Prefix =
+  /^(?:[a-z\d+/]{4})*(?:[a-z\d+/]{2}==|[a-z\d+/]{3}=|[a-z\d+/]{1,3}(?=[^a-z\d+/=]))?/i;
 
-/**
- * Returns the offset at which Go's base64 decoder, which reads groups of four characters, reports
- * an error. `bytes` is a latin1 string with one character per byte.
- */
-function findIllegalByte(bytes: string): number | undefined {
-  const offsets = Array.from(bytes.matchAll(/[^\r\n]/g), ({ index }) => index);
-  const text = bytes.replace(/[\r\n]/g, "");
-  const digits = text.search(/[^A-Za-z0-9+/]|$/);
-  const remainder = digits % 4;
-  // For truncated input, Go counts back from the end, including line breaks.
-  if (digits === text.length) return remainder === 0 ? undefined : bytes.length - remainder;
-  if (text[digits] !== "=" || remainder < 2) return offsets[digits];
-  if (remainder === 3) return offsets[digits + 1];
-  const second = offsets[digits + 1];
-  if (second === undefined) return bytes.length;
-  return text[digits + 1] === "=" ? offsets[digits + 2] : second - 1;
+/** Decodes a key in standard base64, ignoring line breaks. Throws with the message of Go's decoder. */
+export function decodeEncryptionKey(text: string): Bytes {
+  const key = text.replace(/[\r\n]/g, "");
+  const offset = validBase64Prefix.exec(key)?.[0].length ?? 0;
+  if (offset < key.length) throw new OperatorError(`illegal base64 data at input byte ${offset}`);
+  return new Uint8Array(Buffer.from(key, "base64"));
 }
