@@ -1,5 +1,5 @@
 import { asOperatorErrorOrRethrow, OperatorError } from "../base/errors.js";
-import type { WarningCallback } from "../base/json/trailing-data.js";
+import type { WarningCallback } from "../base/json/ignored-json.js";
 import { lazyImport } from "../base/lazy-import.js";
 import type { ReloadResult } from "../observe/introspection-methods.js";
 import { refreshPipes } from "../system/files/read-text.js";

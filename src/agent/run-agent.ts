@@ -6,7 +6,7 @@ import {
   withErrorPrefix,
   withErrorPrefixAsync,
 } from "../base/errors.js";
-import type { WarningCallback } from "../base/json/trailing-data.js";
+import type { WarningCallback } from "../base/json/ignored-json.js";
 import { type Millis, seconds } from "../base/units.js";
 import type { ReloadResult } from "../observe/introspection-methods.js";
 import type { LeaveKind } from "../serf/snapshot/snapshot-recorder.js";

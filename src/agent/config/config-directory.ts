@@ -1,6 +1,6 @@
 import { readdirSync, realpathSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
-import type { WarningCallback } from "../../base/json/trailing-data.js";
+import type { WarningCallback } from "../../base/json/ignored-json.js";
 import { formatTruncatedList } from "../../base/text/format-text.js";
 import { getPathKind, trySyscall } from "../../system/paths.js";
 import { wrapSystemError } from "../../system/system-errors.js";

@@ -1,9 +1,9 @@
 import { OperatorError } from "../../base/errors.js";
 import { findClosestMatch } from "../../base/input/suggest.js";
+import type { WarningCallback } from "../../base/json/ignored-json.js";
 import { warnAboutIgnoredJson } from "../../base/json/ignored-json.js";
 import { isObject } from "../../base/json/json-object.js";
 import { parseFirstJsonValue } from "../../base/json/json-value.js";
-import type { WarningCallback } from "../../base/json/trailing-data.js";
 import { formatTruncatedList } from "../../base/text/format-text.js";
 import { parseDuration } from "../../base/time/duration.js";
 import { readTextFile } from "../../system/files/read-text.js";

@@ -1,7 +1,7 @@
 import { hostname } from "node:os";
 import { parseRemoteControl } from "../../base/cluster/remote-control.js";
 import { OperatorError, withErrorPrefix } from "../../base/errors.js";
-import type { WarningCallback } from "../../base/json/trailing-data.js";
+import type { WarningCallback } from "../../base/json/ignored-json.js";
 import { stripQuotes } from "../../base/text/shell-words.js";
 import { formatDuration, parseDuration } from "../../base/time/duration.js";
 import { type AnyHandlerSpec, parseAnyHandlerSpec } from "../../handlers/dispatch/handler-spec.js";

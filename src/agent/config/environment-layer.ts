@@ -2,9 +2,9 @@ import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import { parseGoBoolean, parseGoInteger } from "../../base/input/go-flag-values.js";
 import { findClosestMatch } from "../../base/input/suggest.js";
 import { describeIgnoredTagPairs } from "../../base/input/tag-mistakes.js";
-import { warnAboutDuplicateKeys } from "../../base/json/ignored-json.js";
+import type { WarningCallback } from "../../base/json/ignored-json.js";
+import { warnAboutIgnoredJson } from "../../base/json/ignored-json.js";
 import { isStringArray, tryParseJson, tryParseJsonObject } from "../../base/json/json-object.js";
-import type { WarningCallback } from "../../base/json/trailing-data.js";
 import { stripQuotes } from "../../base/text/shell-words.js";
 import { parseDuration } from "../../base/time/duration.js";
 import type { Environment } from "../../system/processes/process-group.js";
@@ -187,7 +187,7 @@ function warnAboutIgnoredParts(
 ): void {
   if (kind !== "tags" && kind !== "object") return;
   if (isJsonObjectText(text)) {
-    warnAboutDuplicateKeys({ path: variable, text }, warn);
+    warnAboutIgnoredJson({ path: variable, text }, warn);
     return;
   }
   const fix = "separate tags with commas, or use a JSON object if this value is intended";

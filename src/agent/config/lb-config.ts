@@ -1,6 +1,6 @@
 import { dirname } from "node:path";
 import { OperatorError } from "../../base/errors.js";
-import type { WarningCallback } from "../../base/json/trailing-data.js";
+import type { WarningCallback } from "../../base/json/ignored-json.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import { toAbsolutePath } from "../../system/working-directory.js";

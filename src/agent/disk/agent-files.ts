@@ -1,8 +1,8 @@
 import { OperatorError, withErrorPrefix } from "../../base/errors.js";
 import { describeTagMistake } from "../../base/input/tag-mistakes.js";
+import type { WarningCallback } from "../../base/json/ignored-json.js";
 import { warnAboutIgnoredJson } from "../../base/json/ignored-json.js";
 import { parseFirstJsonValue } from "../../base/json/json-value.js";
-import type { WarningCallback } from "../../base/json/trailing-data.js";
 import { sortEntriesByKey } from "../../base/text/compare-strings.js";
 import { readTextFileIfExists } from "../../system/files/read-text.js";
 import { removeLeftoverTemporaryFiles } from "../../system/files/replace-file.js";

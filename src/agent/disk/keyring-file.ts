@@ -1,8 +1,8 @@
 import { OperatorError, withErrorPrefix, wrapOperatorError } from "../../base/errors.js";
+import type { WarningCallback } from "../../base/json/ignored-json.js";
 import { warnAboutIgnoredJson } from "../../base/json/ignored-json.js";
 import { isStringArray } from "../../base/json/json-object.js";
 import { parseFirstJsonValue } from "../../base/json/json-value.js";
-import type { WarningCallback } from "../../base/json/trailing-data.js";
 import { encodeBase64 } from "../../base/text/base64.js";
 import type { Bytes } from "../../base/units.js";
 import { readTextFile } from "../../system/files/read-text.js";

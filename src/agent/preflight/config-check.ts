@@ -6,7 +6,7 @@ import {
   runIgnoringOperatorError,
   withErrorPrefix,
 } from "../../base/errors.js";
-import type { WarningCallback } from "../../base/json/trailing-data.js";
+import type { WarningCallback } from "../../base/json/ignored-json.js";
 import type { Bytes } from "../../base/units.js";
 import { checkAliveMessageSize, validateMaxPacketSize } from "../../serf/packet-size.js";
 import { encodeLocalTags } from "../../serf/tags.js";

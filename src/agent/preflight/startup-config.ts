@@ -1,7 +1,7 @@
 import { type Address, formatIp, toIpv4MappedIp } from "../../base/cluster/address.js";
 import { isUnspecifiedIp } from "../../base/cluster/ip-ranges.js";
 import { OperatorError } from "../../base/errors.js";
-import type { WarningCallback } from "../../base/json/trailing-data.js";
+import type { WarningCallback } from "../../base/json/ignored-json.js";
 import type { HttpAddress } from "../../http/server.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import { type SerfConfig, serfDefaults } from "../../serf/config.js";

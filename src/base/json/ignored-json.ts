@@ -1,27 +1,44 @@
 import { quoteValue } from "../input/input-mistakes.js";
 import { findJsonLayout, formatLineAndColumn } from "./json-value.js";
-import { type JsonFile, type WarningCallback, warnAboutTrailingData } from "./trailing-data.js";
+
+/** Receives one warning for the operator. */
+export type WarningCallback = (warning: string) => void;
+
+interface JsonFile {
+  readonly path: string;
+  readonly text: string;
+  /** The lower-case keys that a warning may quote from trailing data. Other text could be a secret. */
+  readonly knownKeys?: ReadonlySet<string>;
+}
 
 /** Maximum number of duplicate keys that are reported for one document. */
 const maxReportedDuplicates = 20;
 
 /**
- * Warns about the parts of a JSON document that parsing discards: all but the last value of a
+ * Warns about the parts of a valid JSON document that parsing discards: all but the last value of a
  * repeated key, and trailing data. Neither is an error, because Serf starts with such a file.
  */
 export function warnAboutIgnoredJson(file: JsonFile, warn?: WarningCallback): void {
-  warnAboutDuplicateKeys(file, warn);
-  warnAboutTrailingData(file, warn);
-}
-
-/** Warns about repeated keys in the first JSON value. Does nothing if that value is invalid. */
-export function warnAboutDuplicateKeys({ path, text }: JsonFile, warn?: WarningCallback): void {
-  if (warn === undefined) return;
-  const duplicates = findJsonLayout(text)?.duplicates.slice(0, maxReportedDuplicates) ?? [];
-  for (const { key, previous, index } of duplicates) {
+  const { path, text } = file;
+  const layout = warn && findJsonLayout(text);
+  if (!layout) return;
+  for (const { key, previous, index } of layout.duplicates.slice(0, maxReportedDuplicates)) {
     warn(
       `Warning: ${path}: duplicate key ${quoteValue(key)} at ${formatLineAndColumn(text, index)}. ` +
         `The value at ${formatLineAndColumn(text, previous)} is ignored: merge the two values, or delete one.`,
     );
   }
+  if (text.slice(layout.valueEnd).trim() !== "") warn(describeTrailingData(file, layout.valueEnd));
+}
+
+function describeTrailingData({ knownKeys, path, text }: JsonFile, valueEnd: number): string {
+  const start = text.length - text.slice(valueEnd).trimStart().length;
+  const names = Array.from(text.slice(start).matchAll(/"(\w+)"\s*:/g), ([, key = ""]) => key);
+  const keys = new Set(names.map((key) => key.toLowerCase()).filter((key) => knownKeys?.has(key)));
+  const including = keys.size === 0 ? "" : `, including "${[...keys].join('", "')}"`;
+  return (
+    `Warning: ${path}: trailing data is ignored from ${formatLineAndColumn(text, start)} to the end of the file${including}. ` +
+    `The JSON value ends at ${formatLineAndColumn(text, valueEnd - 1)}: ` +
+    "check for an extra closing bracket, move the data into the value, or delete it."
+  );
 }

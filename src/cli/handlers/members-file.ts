@@ -1,10 +1,10 @@
 import { parseIp } from "../../base/cluster/address.js";
 import type { Member } from "../../base/cluster/member.js";
 import { OperatorError, withErrorPrefix } from "../../base/errors.js";
+import type { WarningCallback } from "../../base/json/ignored-json.js";
 import { warnAboutIgnoredJson } from "../../base/json/ignored-json.js";
 import { isObject, isStringArray } from "../../base/json/json-object.js";
 import { parseFirstJsonValue } from "../../base/json/json-value.js";
-import type { WarningCallback } from "../../base/json/trailing-data.js";
 import { readTextFile } from "../../system/files/read-text.js";
 
 const statuses: readonly Member["status"][] = ["alive", "leaving", "left", "failed"];

@@ -5,7 +5,7 @@ import {
 } from "../../base/errors.js";
 import { pluralize } from "../../base/text/format-text.js";
 import { servicePoolPrefix } from "../../lb/config/service-pools.js";
-import { readTextAnyEncoding } from "../../system/files/read-text.js";
+import { readRegularFileAsync } from "../../system/files/read-text.js";
 import { isProtectedPath } from "../../system/processes/trust.js";
 import { appendRemediationStep, type Finding, FindingCollector } from "../finding.js";
 import { checkReadableFile } from "../host/paths.js";
@@ -47,7 +47,7 @@ export async function checkProxy(
   const { inspect, sample, title } = proxyKinds[proxy.kind];
   const config = new FindingCollector("proxy-config", context.directory ?? file);
   const isReadable = checkReadableFile(file, config, sample);
-  const text = isReadable ? await readTextAnyEncoding(file) : "";
+  const text = isReadable ? await readRegularFileAsync(file) : "";
   const unprotected = await findUnprotectedInput(context);
   if (unprotected !== undefined) {
     return config.skip(`not checked, because a less privileged user can change ${unprotected}`, {

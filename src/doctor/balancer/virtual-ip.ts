@@ -5,7 +5,7 @@ import { runProgram } from "../../lb/drivers/shared/run-program.js";
 import type { MembershipView } from "../../lb/model/membership-view.js";
 import { holdsVirtualIp, parseVipClaim, vipClaimTag } from "../../lb/model/vip-claim.js";
 import type { LbStatus } from "../../lb/report/status.js";
-import { readTextAnyEncoding } from "../../system/files/read-text.js";
+import { readRegularFileAsync } from "../../system/files/read-text.js";
 import { getPathKind } from "../../system/paths.js";
 import {
   createHostRemediationStep,
@@ -97,7 +97,7 @@ const validationTimeout = 10_000;
 export async function checkKeepalived(file: string, path: string): Promise<readonly Finding[]> {
   const findings = new FindingCollector("keepalived", file);
   if (!checkReadableFile(file, findings, "handlers/lb/keepalived.conf")) return findings.all;
-  const text = await readTextAnyEncoding(file);
+  const text = await readRegularFileAsync(file);
   await validateKeepalivedConfig(file, path, findings);
   // Unlike `os.networkInterfaces()`, this includes interfaces without a carrier or an address.
   const devices = await readFile("/proc/net/dev", "utf8").catch(() => "");

@@ -1,9 +1,9 @@
 import { basename, dirname } from "node:path";
 import { OperatorError, withErrorPrefix } from "../../base/errors.js";
+import type { WarningCallback } from "../../base/json/ignored-json.js";
 import { warnAboutIgnoredJson } from "../../base/json/ignored-json.js";
 import { getJsonField, isObject } from "../../base/json/json-object.js";
 import { parseFirstJsonValue } from "../../base/json/json-value.js";
-import type { WarningCallback } from "../../base/json/trailing-data.js";
 import { pluralize } from "../../base/text/format-text.js";
 import { readTextFile } from "../../system/files/read-text.js";
 import { toAbsolutePath } from "../../system/working-directory.js";

@@ -92,7 +92,7 @@ export function readTextFileIfExists(path: string, maxBytes = defaultMaxBytes): 
  * Rejects with the underlying system error, or with {@link OperatorError} if the file is too large
  * or is not a regular file.
  */
-export async function readTextAnyEncoding(
+export async function readRegularFileAsync(
   path: string,
   maxBytes = maxProxyConfigBytes,
 ): Promise<string> {
@@ -108,7 +108,7 @@ export async function readTextAnyEncoding(
   }
 }
 
-/** A synchronous {@link readTextAnyEncoding}, which throws in the same way as {@link readTextFile}. */
+/** A synchronous {@link readRegularFileAsync}, which throws in the same way as {@link readTextFile}. */
 export function readRegularFile(path: string, maxBytes = maxProxyConfigBytes): string {
   rejectSpecialFile(path);
   return new TextDecoder().decode(readFileBytes(path, maxBytes));

@@ -11,7 +11,7 @@ import { formatAddress, parseIp } from "../../../src/base/cluster/address.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import { runCommandLine } from "../../../src/cli/main.js";
 import { renderMembersTemplate } from "../../../src/cli/members/formats.js";
-import { readTextAnyEncoding } from "../../../src/system/files/read-text.js";
+import { readRegularFileAsync } from "../../../src/system/files/read-text.js";
 import { agentTest, waitForOutput } from "../../support/agent/agent-fixture.js";
 import { FakeTerminal } from "../../support/cli/fake-terminal.js";
 import { tempDir } from "../../support/temp-dir.js";
@@ -62,8 +62,8 @@ agentTest("doctor reports the size of oversized configuration files", async ({ s
     const { output } = await run("doctor", `-rpc-addr=${agent.rpc}`, flag, file);
     expect(output).toContain(`${file}: file is larger than 16 MiB`);
   }
-  await expect(readTextAnyEncoding(file)).rejects.toThrow("larger than 16 MiB");
-  await expect(readTextAnyEncoding("/dev/zero")).rejects.toThrow("not a regular file");
+  await expect(readRegularFileAsync(file)).rejects.toThrow("larger than 16 MiB");
+  await expect(readRegularFileAsync("/dev/zero")).rejects.toThrow("not a regular file");
 });
 
 test("a members template is rejected if it has too many tags or is nested too deeply", async () => {

@@ -9,7 +9,7 @@ import { createDeferred } from "../../../base/deferred.js";
 import { getErrorMessage, OperatorError } from "../../../base/errors.js";
 import { getErrnoCode } from "../../../base/system-errors.js";
 import { type Bytes, type Millis, maxTimerDelay } from "../../../base/units.js";
-import { readTextAnyEncoding } from "../../../system/files/read-text.js";
+import { readRegularFileAsync } from "../../../system/files/read-text.js";
 import {
   getNodeCommand,
   hideSystemPreload,
@@ -56,7 +56,7 @@ const srvAttempts = 2;
  * the search domains, so they are applied here. Throws {@link OperatorError}.
  */
 export async function lookupSrv(service: string): Promise<readonly SrvRecord[]> {
-  const resolvConf = await readTextAnyEncoding("/etc/resolv.conf").catch(() => "");
+  const resolvConf = await readRegularFileAsync("/etc/resolv.conf").catch(() => "");
   const names = expandSearchDomains(service, {
     resolvConf,
     env: process.env,

@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
-import { warnAboutTrailingData } from "../../../../src/base/json/trailing-data.js";
+import { warnAboutIgnoredJson } from "../../../../src/base/json/ignored-json.js";
 
 function collectWarnings(text: string): string[] {
   const warnings: string[] = [];
   const file = { path: "a.json", text, knownKeys: new Set(["encrypt_key"]) };
-  warnAboutTrailingData(file, (warning) => warnings.push(warning));
+  warnAboutIgnoredJson(file, (warning) => warnings.push(warning));
   return warnings;
 }
 

@@ -2,7 +2,7 @@ import { readdir, stat } from "node:fs/promises";
 import { isAbsolute, resolve } from "node:path";
 import { ignoreOperatorError } from "../../../../base/errors.js";
 import type { Millis } from "../../../../base/units.js";
-import { readTextAnyEncoding } from "../../../../system/files/read-text.js";
+import { readRegularFileAsync } from "../../../../system/files/read-text.js";
 import {
   parseSocketTable,
   readSocketTable,
@@ -233,7 +233,7 @@ export async function readConfigText(file: CachedFile): Promise<string> {
 
 async function readDebianLaunchInfo(): Promise<HaproxyLaunchInfo> {
   const settings = parseEnvironmentFile(
-    await readTextAnyEncoding("/etc/default/haproxy").catch(() => ""),
+    await readRegularFileAsync("/etc/default/haproxy").catch(() => ""),
   );
   const launchInfo = resolveLaunchPaths(buildDebianCommandLine(settings));
   const hasMaster = await stat(launchInfo.masterSocket ?? "").catch(() => undefined);
