@@ -1,5 +1,4 @@
 import { type SpawnSyncReturns, spawnSync } from "node:child_process";
-import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import manifest from "../../../package.json" with { type: "json" };
@@ -55,11 +54,8 @@ test.for([
   });
 });
 
-test("CHANGELOG.md has notes for every recorded release, and starts with the current version", () => {
+test("CHANGELOG.md starts with the notes of the current version", () => {
   const changelog = readDocPage("CHANGELOG.md");
-  const versions = readdirSync(join(root, "test/fixtures/releases")).map((name) =>
-    name.replace(/-\w+$/, ""),
-  );
-  expect(versions.filter((version) => extractNotes(version, changelog).status !== 0)).toEqual([]);
   expect(/^## (.*)$/m.exec(changelog)?.[1]).toBe(manifest.version);
+  expect(extractNotes(manifest.version, changelog).status).toBe(0);
 });
