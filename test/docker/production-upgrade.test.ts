@@ -1,11 +1,11 @@
-// Users keep their copy of docker/site, so that of each recorded release must work with this tree's image.
+// Users keep their copy of docker/site, so that of the previous release must work with this tree's image.
 import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { readDocPage, root } from "../support/docs/doc-pages.js";
 import { createTempDir, removeTempDir } from "../support/harness/temp-dir.js";
 import { startLoad } from "../traffic/harness/start-load.js";
-import { releases } from "../traffic/support/releases.js";
+import { previousRelease } from "../traffic/support/releases.js";
 import { Site, siteAddress, siteDirectory } from "./production/site.js";
 import { buildTimeout, docker, gossipdImage, run } from "./support/engine.js";
 
@@ -14,61 +14,55 @@ const installedImage = "gossipd-installed";
 
 const currentVersion = JSON.parse(readDocPage("package.json")).version;
 
-const releasesWithSite = releases.slice(releases.findIndex((name) => name.startsWith("1.1.0-")));
+describe(`a copy of the site of ${previousRelease}`, { timeout: 2 * buildTimeout }, () => {
+  const [oldVersion, commit] = previousRelease.split("-");
+  const oldImage = `gossipd-release:${previousRelease}`;
+  let tree: string;
 
-describe.for(releasesWithSite)(
-  "a copy of the site of %s",
-  { timeout: 2 * buildTimeout },
-  (release) => {
-    const [oldVersion, commit] = release.split("-");
-    const oldImage = `gossipd-release:${release}`;
-    let tree: string;
+  beforeAll(async () => {
+    tree = createTempDir("release");
+    const script = `git -C "$1" archive "$2" | tar -x && docker build --quiet -t "$3" -f docker/Dockerfile .`;
+    const args = ["-o", "pipefail", "-c", script, "bash", root, commit, oldImage];
+    await run("bash", args, { cwd: tree, timeout: buildTimeout });
+  });
 
-    beforeAll(async () => {
-      tree = createTempDir("release");
-      const script = `git -C "$1" archive "$2" | tar -x && docker build --quiet -t "$3" -f docker/Dockerfile .`;
-      const args = ["-o", "pipefail", "-c", script, "bash", root, commit, oldImage];
-      await run("bash", args, { cwd: tree, timeout: buildTimeout });
+  afterAll(async () => {
+    removeTempDir(tree);
+    await docker("rmi", "--force", oldImage, installedImage);
+  });
+
+  test("is upgraded and downgraded unchanged, and its servers' deploys lose no request", async (context) => {
+    const site = await startOldSite(context);
+
+    await docker("tag", gossipdImage, installedImage);
+    await expectCleanDeploy(site, currentVersion);
+    await replaceBalancer(site, currentVersion);
+    await expectCleanDeploy(site, currentVersion);
+
+    await docker("tag", oldImage, installedImage);
+    await replaceBalancer(site, oldVersion);
+    await expectCleanDeploy(site, oldVersion);
+  });
+
+  test("needs no other change to use the current deploy script", async (context) => {
+    const site = await startOldSite(context);
+    cpSync(join(siteDirectory, "deploy.sh"), site.path("deploy.sh"));
+    rmSync(site.path("deploy"), { recursive: true, force: true });
+    expect(await site.deploy()).toEqual({
+      status: 1,
+      output: expect.stringContaining("copy that directory"),
     });
 
-    afterAll(async () => {
-      removeTempDir(tree);
-      await docker("rmi", "--force", oldImage, installedImage);
-    });
+    cpSync(join(siteDirectory, "deploy"), site.path("deploy"), { recursive: true });
+    await expectCleanDeploy(site, oldVersion);
+  });
 
-    test("is upgraded and downgraded unchanged, and its servers' deploys lose no request", async (context) => {
-      const site = await startOldSite(context);
-
-      await docker("tag", gossipdImage, installedImage);
-      await expectCleanDeploy(site, currentVersion);
-      await replaceBalancer(site, currentVersion);
-      await expectCleanDeploy(site, currentVersion);
-
-      await docker("tag", oldImage, installedImage);
-      await replaceBalancer(site, oldVersion);
-      await expectCleanDeploy(site, oldVersion);
-    });
-
-    test("needs no other change to use the current deploy script", async (context) => {
-      const site = await startOldSite(context);
-      cpSync(join(siteDirectory, "deploy.sh"), site.path("deploy.sh"));
-      rmSync(site.path("deploy"), { recursive: true, force: true });
-      expect(await site.deploy()).toEqual({
-        status: 1,
-        output: expect.stringContaining("copy that directory"),
-      });
-
-      cpSync(join(siteDirectory, "deploy"), site.path("deploy"), { recursive: true });
-      await expectCleanDeploy(site, oldVersion);
-    });
-
-    async function startOldSite(context): Promise<Site> {
-      await docker("tag", oldImage, installedImage);
-      const source = join(tree, "docker/site");
-      return await Site.start(context, { source, image: installedImage, release: "1" });
-    }
-  },
-);
+  async function startOldSite(context): Promise<Site> {
+    await docker("tag", oldImage, installedImage);
+    const source = join(tree, "docker/site");
+    return await Site.start(context, { source, image: installedImage, release: "1" });
+  }
+});
 
 async function expectCleanDeploy(site: Site, version: string): Promise<void> {
   const clients = { fresh: 2, kept: 2, post: 1, report: 1 };

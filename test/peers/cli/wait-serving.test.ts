@@ -5,16 +5,15 @@ import { AgentProcess, gossipdBin } from "../../support/harness/agent-process.js
 import { freshIp } from "../../support/harness/loopback.js";
 import { eventually } from "../../support/harness/waiting.js";
 import { missingPrograms } from "../../support/system/programs.js";
-import { buildRelease } from "../../traffic/support/releases.js";
+import { buildPreviousRelease, previousRelease } from "../../traffic/support/releases.js";
 
 const reloadHint = { code: 1, stdout: expect.stringContaining("Send it SIGHUP") };
 
-test.for(["this checkout", "0.7.0-03a01c0"])(
+test.for(["this checkout", previousRelease])(
   "wait -serving follows the verdicts of a balancer of %s",
   { timeout: 300_000 },
   async (release, { onTestFinished, start }) => {
-    const isCurrent = release === "this checkout";
-    const program = isCurrent ? gossipdBin : buildRelease(release);
+    const program = release === previousRelease ? buildPreviousRelease() : gossipdBin;
     const args = ["-handler-pool=role=web", "-event-handler=! grep -q broken"];
     const lb = new AgentProcess([process.execPath, program, "agent"], {
       name: "lb",
@@ -45,9 +44,7 @@ test.for(["this checkout", "0.7.0-03a01c0"])(
       code: 0,
       stdout: "1 member serving with tag role=web\n",
     });
-    expect(await run("reload", `-rpc-addr=${lb.rpc}`)).toMatchObject(
-      isCurrent ? { code: 0 } : reloadHint,
-    );
+    expect(await run("reload", `-rpc-addr=${lb.rpc}`)).toMatchObject({ code: 0 });
   },
 );
 

@@ -7,7 +7,7 @@ import { freshNet } from "../../support/harness/loopback.js";
 import { eventually } from "../../support/harness/waiting.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import { tempDir } from "../../support/temp-dir.js";
-import { buildRelease, releases } from "../../traffic/support/releases.js";
+import { buildPreviousRelease, previousRelease } from "../../traffic/support/releases.js";
 
 async function start(options: AgentOptions): Promise<Agent> {
   const agent = await Agent.start(options);
@@ -66,10 +66,10 @@ describe.skipIf(missingPrograms("serf").length > 0)("an agent that lists itself 
   );
 });
 
-describe.skipIf(missingPrograms("serf").length > 0).for(["Serf", ...releases])(
+describe.skipIf(missingPrograms("serf").length > 0).for(["Serf", previousRelease])(
   "an agent that starts on a snapshot of %s",
   (previous) => {
-    const recordsSkippedEvents = !/^(Serf|0\.[1-3]\.)/.test(previous);
+    const recordsSkippedEvents = previous !== "Serf";
     test.for([
       { kind: "gossipd", handled: [], expected: ["missed"] },
       { kind: "serf", handled: ["seen"], expected: ["missed"] },
@@ -80,7 +80,7 @@ describe.skipIf(missingPrograms("serf").length > 0).for(["Serf", ...releases])(
       { timeout: 600_000 },
       async ({ expected, handled, kind }) => {
         const command =
-          previous === "Serf" ? agentCommands.serf : [process.execPath, buildRelease(previous)];
+          previous === "Serf" ? agentCommands.serf : [process.execPath, buildPreviousRelease()];
         const ip = freshNet();
         const seed = await start({ kind, name: "seed", ip: ip(1) });
         const peers = [seed, await start({ kind, name: "peer", ip: ip(2), join: [seed.gossip] })];

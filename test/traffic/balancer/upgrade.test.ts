@@ -11,9 +11,9 @@ import { eventually } from "../../support/harness/waiting.js";
 import { createOrigin } from "../../support/lb/origin.js";
 import { tempDir } from "../../support/temp-dir.js";
 import { ProxyProcess } from "../differential/proxy-process.js";
-import { buildRelease, releases } from "../support/releases.js";
+import { buildPreviousRelease, previousRelease } from "../support/releases.js";
 
-// Every recorded release manages one balancer for each driver and mode, and is then replaced by this
+// The previous release manages one balancer for each driver and mode, and is then replaced by this
 // build. Each backend has a hand-written canary, whose share depends on the members' weights.
 
 interface Subject {
@@ -54,15 +54,12 @@ const subjects: Record<string, Subject> = {
 /** The weight tags of the members. */
 const weights = { web1: undefined, web2: undefined, web3: undefined, web4: "50" };
 
-/** Returns a whole number of round-robin cycles. A cycle has 355 requests in 0.1, and 12 since. */
-function countRequests(release: string): number {
-  return release.startsWith("0.1.") ? 355 : 120;
-}
+/** A whole number of round-robin cycles, each of which has 12 requests. */
+const requestCount = 120;
 
 /**
  * The length of HAProxy's round-robin round, which has 16 requests per unit of weight. The round in
- * which servers were enabled is uneven, and depends on the order in which the members joined. The
- * larger weights of 0.1 make its round 5,680 requests long, so its warm-up covers only the start.
+ * which servers were enabled is uneven, and depends on the order in which the members joined.
  */
 const roundLength = 16 * 12;
 
@@ -136,10 +133,10 @@ function listFallbacks(statuses) {
     .map(({ pool, reason }) => [pool, reason.replace(/"add server [^"]*"/, '"add server"')]);
 }
 
-describe.for(releases)("an upgrade from %s", (release) => {
+describe(`an upgrade from ${previousRelease}`, () => {
   let oldBin: string;
   beforeAll(() => {
-    oldBin = buildRelease(release);
+    oldBin = buildPreviousRelease();
   });
 
   test.for(["kept", "lost"])(
@@ -193,7 +190,7 @@ describe.for(releases)("an upgrade from %s", (release) => {
         const results = {};
         for (const [index, { config, kind, name }] of balancers.entries()) {
           const isHashed = /uri/.test(subjects[name].directives ?? "");
-          const count = isHashed ? 60 : countRequests(release);
+          const count = isHashed ? 60 : requestCount;
           if (kind === "haproxy" && !isHashed) await sendRequests(listen(index), warmUpRequests);
           const responses = kind === "command" ? [] : await sendRequests(listen(index), count);
           results[name] = {

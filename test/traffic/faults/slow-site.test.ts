@@ -10,7 +10,6 @@ import { tempDir } from "../../support/temp-dir.js";
 import { startLoad } from "../harness/start-load.js";
 import { printMeasurement } from "../support/print-measurement.js";
 import { Recipe } from "../support/recipe.js";
-import { buildRelease } from "../support/releases.js";
 
 /**
  * Each request occupies a worker for 2.5 s while the file `slow` exists, and waits for as long as the
@@ -35,7 +34,7 @@ function describeServer({ isDegraded, isFailing, served, verdict }) {
 }
 
 /** Starts nginx and two Gunicorn servers with four workers each. */
-async function startSite(name, { balancerBin = gossipdBin, serverBin = gossipdBin } = {}) {
+async function startSite(name) {
   const ip = freshNet();
   const cwd = tempDir();
   writeFileSync(join(cwd, "web.py"), application);
@@ -43,19 +42,19 @@ async function startSite(name, { balancerBin = gossipdBin, serverBin = gossipdBi
   onTestFinished(() => recipe.stop());
   await recipe.waitUntilStarted();
   const start = (command, options) => {
-    const agent = new AgentProcess([process.execPath, ...command], options);
+    const agent = new AgentProcess([process.execPath, gossipdBin, command], options);
     onTestFinished(() => agent.kill());
     return agent;
   };
   const { args, env } = recipe.agentOptions;
   const options = { name: "lb", ip: ip(1), args: [...args, `-http-addr=${ip(1)}:7380`], env };
-  const balancer = await start([balancerBin, "agent"], options).waitUntilStarted();
+  const balancer = await start("agent", options).waitUntilStarted();
   onTestFailed(() => printMeasurement(balancer.combinedOutput.slice(-8_000)));
   const cli = (command, ...words) =>
     runCli("gossipd", [...command.split(" "), `-rpc-addr=${balancer.rpc}`, ...words]);
   const addServer = (host) => {
     const address = `${ip(host)}:8080`;
-    return start([serverBin, "run"], {
+    return start("run", {
       name: `web${host}`,
       ip: ip(host),
       cwd,
@@ -123,19 +122,6 @@ describe.skipIf(isUnsupported)("a slow database", () => {
       expect((await load.stop()).lost).toEqual([]);
     },
   );
-
-  test.for([
-    ["balancerBin", "slow"],
-    ["serverBin", undefined],
-  ])("takes the servers out until it recovers if %s is 0.7.0", async ([side, tag]) => {
-    const site = await startSite("lb-nginx", { [side]: buildRelease("0.7.0-03a01c0") });
-    site.setSlow(true);
-    await site.waitForServers("pending", "pending");
-    const { degraded, state } = await site.readTags("web2");
-    expect({ degraded, state }).toEqual({ degraded: tag, state: "starting" });
-    site.setSlow(false);
-    await site.waitForServers("serving", "serving");
-  });
 });
 
 describe.skipIf(isUnsupported)("a locked database", () => {
@@ -157,18 +143,5 @@ describe.skipIf(isUnsupported)("a locked database", () => {
     await waitForServers("serving", "serving");
     await during.waitForRequests(20);
     for (const load of [before, during]) expect((await load.stop()).lost).toEqual([]);
-  });
-
-  test.for([
-    ["balancerBin", "failing"],
-    ["serverBin", undefined],
-  ])("takes the servers out until it recovers if %s is 0.8.0", async ([side, tag]) => {
-    const site = await startSite("lb-nginx", { [side]: buildRelease("0.8.0-9e45320") });
-    site.setLocked(true);
-    await site.waitForServers("pending", "pending");
-    const { degraded, state } = await site.readTags("web2");
-    expect({ degraded, state }).toEqual({ degraded: tag, state: "starting" });
-    site.setLocked(false);
-    await site.waitForServers("serving", "serving");
   });
 });

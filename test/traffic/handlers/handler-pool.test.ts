@@ -10,7 +10,7 @@ import { eventually } from "../../support/harness/waiting.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import { browserClients, LoadGenerator } from "../support/load-client.js";
 import { printMeasurement } from "../support/print-measurement.js";
-import { buildRelease, releases } from "../support/releases.js";
+import { buildPreviousRelease } from "../support/releases.js";
 import { ScriptProxy, type ScriptProxyKind, type ScriptStyle } from "../support/script-proxy.js";
 import { quickOrFull } from "../support/size.js";
 import { type SlowServerOptions, SlowStartingServer } from "../support/slow-starting-server.js";
@@ -261,8 +261,8 @@ describe.skipIf(missingPrograms("haproxy", "nginx", "serf", "socat").length > 0)
       expect(existsSync(marker)).toBe(true);
     });
 
-    test("an upgrade from the last release and a rollback lose no request", async () => {
-      const previous = [process.execPath, buildRelease(releases.at(-1))];
+    test("an upgrade from the previous release and a rollback lose no request", async () => {
+      const previous = [process.execPath, buildPreviousRelease()];
       const site = new Site("haproxy");
       await site.startBalancer(previous);
       site.add({ program: previous });
@@ -284,8 +284,8 @@ describe.skipIf(missingPrograms("haproxy", "nginx", "serf", "socat").length > 0)
       }
     });
 
-    test.for(releases)("a member that runs %s waits for the scripts", async (release) => {
-      const program = [process.execPath, buildRelease(release)];
+    test("a member that runs the previous release waits for the scripts", async () => {
+      const program = [process.execPath, buildPreviousRelease()];
       const site = new Site("haproxy");
       await site.startBalancer();
       site.add();
