@@ -1,9 +1,10 @@
 import { once } from "node:events";
 import { createServer, type Server } from "node:http";
+import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, onTestFailed, onTestFinished } from "vitest";
 import { runCli } from "../../support/agent/agents.js";
-import { AgentProcess, agentCommands } from "../../support/harness/agent-process.js";
+import { AgentProcess, gossipdBin } from "../../support/harness/agent-process.js";
 import { freshNet } from "../../support/harness/loopback.js";
 import { startLoad } from "../harness/start-load.js";
 import { browserClients } from "../support/load-client.js";
@@ -18,27 +19,28 @@ export class RecipeSite {
   readonly recipe: Recipe;
   balancer!: AgentProcess;
 
-  private constructor(name: RecipeName) {
-    this.recipe = new Recipe(name, { ip: this.ip(1), within: [] });
+  private constructor(name: RecipeName, bin: string) {
+    this.recipe = new Recipe(name, { ip: this.ip(1), within: [] }, join(bin, "../.."));
     onTestFinished(() => this.recipe.stop());
   }
 
-  static async start(name: RecipeName): Promise<RecipeSite> {
-    const site = new RecipeSite(name);
+  /** The balancer runs the executable `bin`, with the files of the same package. */
+  static async start(name: RecipeName, bin = gossipdBin): Promise<RecipeSite> {
+    const site = new RecipeSite(name, bin);
     await site.recipe.waitUntilStarted();
-    site.balancer = await site.#startAgent("lb", 1, site.recipe.agentOptions);
+    site.balancer = await site.#startAgent("lb", 1, site.recipe.agentOptions, bin);
     onTestFailed(() => printMeasurement(site.balancer.combinedOutput.slice(-8_000)));
     return site;
   }
 
   /** Starts an application under `gossipd run` with its default timeouts. */
-  async addSupervisedServer(host: number): Promise<SlowStartingServer> {
+  async addSupervisedServer(host: number, bin = gossipdBin): Promise<SlowStartingServer> {
     const server = new SlowStartingServer({
       name: `web${host}`,
       ip: this.ip(host),
       within: [],
       seed: this.balancer.gossip,
-      program: agentCommands.gossipd,
+      program: [process.execPath, bin],
     });
     onTestFinished(() => server.kill());
     await this.#waitUntilApplied(server.agent, "-tag=state=ready");
@@ -69,8 +71,13 @@ export class RecipeSite {
     return (await fetch(`http://${host}:${port}${path}`, { method: "POST" })).status;
   }
 
-  #startAgent(name: string, host: number, options: object): Promise<AgentProcess> {
-    const command = [...agentCommands.gossipd, "agent"];
+  #startAgent(
+    name: string,
+    host: number,
+    options: object,
+    bin = gossipdBin,
+  ): Promise<AgentProcess> {
+    const command = [process.execPath, bin, "agent"];
     const agent = new AgentProcess(command, { ...options, name, ip: this.ip(host) });
     onTestFinished(() => agent.kill());
     return agent.waitUntilStarted();

@@ -39,15 +39,17 @@ http { access_log off; include conf.d/*.conf; }
 `;
 const nginxSiteCommand = "nginx -e /var/log/nginx/error.log -c /etc/nginx/nginx.conf";
 
-const readShippedFile = (path: string): string => readFileSync(join(packageRoot, path), "utf8");
+const readShippedFile = (root: string, path: string): string =>
+  readFileSync(join(root, path), "utf8");
 
 /** Returns the files that the commands of a page create, by name. */
-function readHereDocuments(page: string): Readonly<Record<string, string>> {
-  const blocks = readShippedFile(page).matchAll(/^cat >(\S+) <<'EOF'\n(.*?)^EOF$/gms);
+function readHereDocuments(root: string, page: string): Readonly<Record<string, string>> {
+  const blocks = readShippedFile(root, page).matchAll(/^cat >(\S+) <<'EOF'\n(.*?)^EOF$/gms);
   return Object.fromEntries(Array.from(blocks, ([, name, text]) => [name, text]));
 }
 
-const readNginxSample = (path: string): string => `daemon off;\n${readShippedFile(path)}`;
+const readNginxSample = (root: string, path: string): string =>
+  `daemon off;\n${readShippedFile(root, path)}`;
 
 const createPoolFlags = (...handlers: readonly string[]): readonly string[] => [
   "-handler-pool=role=web",
@@ -60,60 +62,60 @@ const createLbFile = (keys: object): string =>
     balancers: [{ config: "/etc/proxy", ...keys, pools: [{ members: "role=web", port: 8080 }] }],
   });
 
-const setups: Readonly<Record<RecipeName, () => Setup>> = {
-  README() {
+const setups: Readonly<Record<RecipeName, (root: string) => Setup>> = {
+  README(root) {
     return {
       files: {
-        ...readHereDocuments("README.md"),
-        "reload-haproxy.sh": readShippedFile("handlers/reload-haproxy.sh"),
+        ...readHereDocuments(root, "README.md"),
+        "reload-haproxy.sh": readShippedFile(root, "handlers/reload-haproxy.sh"),
         "web.cfg": "backend web\n",
       },
       proxyCommand: "haproxy -W -S /etc/master.sock -f /etc/",
       agentFlags: createPoolFlags("member-join,member-leave,member-failed=/etc/update.sh"),
     };
   },
-  "update-nginx.sh"() {
-    const guide = readHereDocuments("docs/guides/handlers.md");
+  "update-nginx.sh"(root) {
+    const guide = readHereDocuments(root, "docs/guides/handlers.md");
     return {
       files: {
         "update-nginx.sh": guide["update-nginx.sh"] ?? "",
         "nginx/nginx.conf": nginxMainFile,
         "nginx/conf.d/web.conf": guide["/etc/nginx/conf.d/web.conf"] ?? "",
-        "nginx/reload-nginx.sh": readShippedFile("handlers/reload-nginx.sh"),
+        "nginx/reload-nginx.sh": readShippedFile(root, "handlers/reload-nginx.sh"),
         "nginx/conf.d/web.servers": "server 127.0.0.1:1 down;\n",
       },
       proxyCommand: nginxSiteCommand,
       agentFlags: createPoolFlags("member-join,member-leave,member-failed=/etc/update-nginx.sh"),
     };
   },
-  "haproxy.sh": () => ({
-    files: { proxy: readShippedFile("handlers/haproxy.cfg") },
+  "haproxy.sh": (root) => ({
+    files: { proxy: readShippedFile(root, "handlers/haproxy.cfg") },
     proxyCommand: haproxyCommand,
-    agentFlags: createPoolFlags(join(packageRoot, "handlers/haproxy.sh")),
+    agentFlags: createPoolFlags(join(root, "handlers/haproxy.sh")),
   }),
-  "nginx.sh": () => ({
-    files: { proxy: readNginxSample("handlers/nginx.conf") },
+  "nginx.sh": (root) => ({
+    files: { proxy: readNginxSample(root, "handlers/nginx.conf") },
     proxyCommand: nginxCommand,
-    agentFlags: createPoolFlags(join(packageRoot, "handlers/nginx.sh")),
+    agentFlags: createPoolFlags(join(root, "handlers/nginx.sh")),
   }),
-  "lb-haproxy": () => ({
+  "lb-haproxy": (root) => ({
     files: {
-      proxy: readShippedFile("handlers/lb/haproxy.cfg"),
+      proxy: readShippedFile(root, "handlers/lb/haproxy.cfg"),
       "lb.json": createLbFile({ kind: "haproxy", master_socket: "/run/haproxy-master.sock" }),
     },
     proxyCommand: haproxyCommand,
     agentFlags: ["-lb=/etc/lb.json"],
   }),
-  "lb-nginx": () => ({
+  "lb-nginx": (root) => ({
     files: {
-      proxy: readNginxSample("handlers/lb/nginx.conf"),
+      proxy: readNginxSample(root, "handlers/lb/nginx.conf"),
       "lb.json": createLbFile({ kind: "nginx", generation: "http://127.0.0.1:8081/generation" }),
     },
     proxyCommand: nginxCommand,
     agentFlags: ["-lb=/etc/lb.json"],
   }),
-  "lb-nginx-guide"() {
-    const guide = readHereDocuments("docs/guides/nginx.md");
+  "lb-nginx-guide"(root) {
+    const guide = readHereDocuments(root, "docs/guides/nginx.md");
     const lbFile: object = JSON.parse(guide["/etc/gossipd/lb/lb.json"] ?? "");
     return {
       files: {
@@ -141,8 +143,9 @@ export class Recipe {
   readonly #root = createTempDir("recipe");
   readonly #process: ManagedProcess;
 
-  constructor(name: RecipeName, { ip, within }: Host) {
-    const { agentFlags, files, proxyCommand } = setups[name]();
+  /** `root` is the package that supplies the files. */
+  constructor(name: RecipeName, { ip, within }: Host, root = packageRoot) {
+    const { agentFlags, files, proxyCommand } = setups[name](root);
     const relocate = (text: string): string =>
       text
         .replace(/(?<=^|[ "=-])\/(?:etc|run|var)\//g, (path) => this.#root + path)
