@@ -26,10 +26,11 @@
 #   HAPROXY_PID_FILE        PID file, as in haproxy -W -p (default: /run/haproxy.pid).
 #
 # Either way, the script waits until HAProxy has accepted the reload. Prefer the master socket, which
-# reports a failure sooner and needs no permission to signal HAProxy.
+# reports a failure sooner and needs no permission to signal HAProxy. As a handler, it does not reload
+# for 30 seconds after HAProxy has failed to bind a port, and records that in HAPROXY_CFG.gossipd-rejected.
 set -eu
 self=$(readlink -f -- "$0") socket=${HAPROXY_MASTER_SOCKET:-/run/haproxy-master.sock}
-pid_file=${HAPROXY_PID_FILE:-/run/haproxy.pid}
+pid_file=${HAPROXY_PID_FILE:-/run/haproxy.pid} config=${HAPROXY_CFG:-/etc/haproxy/haproxy.cfg}
 
 # These functions are a copy of those in reload-haproxy.sh, so that this script does not need that file.
 
@@ -77,6 +78,45 @@ reload_through_socket() {
   return 1
 }
 
+print_current_worker() {
+  reload_status | cut -d ' ' -f 3
+}
+
+# Runs the command $3... to reload HAProxy. The function $2 prints the workers, and $1 is a file for the
+# last rejection. HAProxy closes all its ports for two seconds while it fails to bind one, so the agent's
+# retries would cause an outage. After a rejection that took that long, a handler therefore does not
+# reload for 30 seconds, unless HAProxy has started a new worker.
+reload_with_backoff() {
+  record=$1 print_workers=$2 began=$(date +%s)
+  shift 2
+  if [ -n "${SERF_EVENT:-}" ] && [ -n "$(find "$record" -type f -user "$(id -u)" 2>/dev/null)" ]; then
+    read -r rejected_at <"$record" || rejected_at=0
+    age=$((began - rejected_at))
+    if [ "$age" -ge 0 ] && [ "$age" -lt 30 ] && [ "$(sed 1d "$record")" = "$($print_workers)" ]; then
+      echo "${0##*/}: HAProxy did not accept the reload $age s ago, so the next one waits until 30 s have \
+passed; check its log for a port that it cannot bind, fix that, and reload it" >&2
+      return 1
+    fi
+  fi
+  "$@" && result=0 || result=$?
+  rm -f -- "$record" 2>/dev/null || :
+  ended=$(date +%s)
+  if [ "$result" -eq 1 ] && [ $((ended - began)) -ge 2 ]; then
+    (set -C && printf '%s\n' "$ended" "$($print_workers)" >"$record") || :
+  fi
+  return "$result"
+}
+
+# The next two functions serve a master without a socket.
+
+print_workers_of_master() {
+  sh "${self%/*}/update-block.sh" --workers "$pid_file" 'haproxy|hapee' USR2 2>/dev/null
+}
+
+reload_by_signal() {
+  sh "${self%/*}/update-block.sh" --reload "$pid_file" 'haproxy|hapee' USR2
+}
+
 case ${1:-} in
   lines)
     servers=$(sed -n 's/^ *server \([^ ]*\) \([^ ]*\):\([0-9]*\).*/\1 \2 \3/p' "${2:-/dev/null}" |
@@ -94,16 +134,17 @@ case ${1:-} in
     ;;
   reload)
     if [ -n "${HAPROXY_RELOAD:-}" ]; then exec sh -c "$HAPROXY_RELOAD"; fi
-    before=$(reload_status)
+    before=$(reload_status) record=$(readlink -f -- "$config" || echo "$config").gossipd-rejected
     if [ -z "$before" ]; then
       # The socket is missing or left over from an earlier run, or socat is not installed.
-      exec sh "${self%/*}/update-block.sh" --reload "$pid_file" 'haproxy|hapee' USR2
+      reload_with_backoff "$record" print_workers_of_master reload_by_signal
+    else
+      reload_with_backoff "$record" print_current_worker reload_through_socket "$before"
     fi
-    reload_through_socket "$before"
     ;;
   '')
     case ${SERF_EVENT:-} in user | query) exit 0 ;; *) ;; esac
-    exec sh "${self%/*}/update-block.sh" "${HAPROXY_CFG:-/etc/haproxy/haproxy.cfg}" \
+    exec sh "${self%/*}/update-block.sh" "$config" \
       "${HAPROXY_BEGIN:-# gossipd begin}" "${HAPROXY_END:-# gossipd end}" "$self"
     ;;
   *)

@@ -4,6 +4,7 @@
 #
 # Usage: update-block.sh FILE BEGIN END PROXY
 #        update-block.sh --master PID_FILE NAME SIGNAL
+#        update-block.sh --workers PID_FILE NAME SIGNAL
 #        update-block.sh --reload PID_FILE NAME SIGNAL
 #        update-block.sh --check PID_FILE FILE COMMAND...
 #
@@ -186,6 +187,11 @@ HAPROXY_CHECK or NGINX_CHECK to a validation command"
 case $1 in
   --master)
     print_master "$2" "$3" "$4"
+    exit
+    ;;
+  --workers)
+    master=$(print_master "$2" "$3" "$4")
+    list_children "$master"
     exit
     ;;
   --reload)

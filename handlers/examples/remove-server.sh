@@ -23,7 +23,21 @@ mv web.new web.cfg
 master() { echo "$1" | socat -t 30 - UNIX-CONNECT:master.sock,retry=100,interval=0.05; }
 worker() { master 'show proc' | awk '/^# workers/ { getline; print $1 + 0 }' | grep .; }
 is_busy() { awk '{ print } /Another reload is still in progress/ { busy = 1 } END { exit !busy }'; }
-old=$(worker || worker)
+old=$(worker || worker) began=$(date +%s)
+# HAProxy closes all its ports for two seconds while it fails to bind one, so the agent's retries would
+# cause an outage. After such a rejection, a handler waits 30 seconds, or until there is a new worker.
+if [ -n "${SERF_EVENT:-}" ] && [ -f master.sock.rejected ] &&
+  awk -v now="$began" -v worker="$old" '{ age = now - $1; getline; same = $1 == worker }
+    END { exit !(same && age >= 0 && age < 30) }' master.sock.rejected; then
+  echo 'HAProxy rejected the reload less than 30 s ago; check its log, fix the cause, and reload it' >&2
+  exit 1
+fi
 while master reload | is_busy; do sleep 0.2; done
 new=$(worker || worker)
-case $new in 0 | "$old") echo 'HAProxy rejected the reload' >&2; exit 1 ;; esac
+rm -f master.sock.rejected
+if [ "$new" = 0 ] || [ "$new" = "$old" ]; then
+  ended=$(date +%s)
+  [ $((ended - began)) -lt 2 ] || printf '%s\n' "$ended" "$new" >master.sock.rejected
+  echo 'HAProxy rejected the reload' >&2
+  exit 1
+fi

@@ -184,7 +184,8 @@ describe.skipIf(missing.length > 0).for(testedShells)(
         const traffic = new Traffic(sandbox.target, { kept: 4, fresh: 2 });
         await traffic.waitForResponses(50);
         const unchecked = { HAPROXY_CHECK: "true", HAPROXY_SERVER_OPTIONS: "nonsense" };
-        const { status, stderr } = await sandbox.update([a, b], unchecked);
+        // A handler would back off if the rejection took long, which a run by hand does not.
+        const { status, stderr } = await sandbox.update([a, b], { ...unchecked, SERF_EVENT: "" });
         expect({ status, stderr }).toEqual({
           status: 1,
           stderr: expect.stringContaining("did not load"),
@@ -197,6 +198,29 @@ describe.skipIf(missing.length > 0).for(testedShells)(
         expect([...traffic.servers]).toEqual(["web-a"]);
         expect(await sandbox.update([a, b])).toEqual(silentSuccess);
         await waitUntilServedBy(sandbox.target, ["web-a", "web-b"]);
+      },
+    );
+
+    test.for(["socket", "signal"] as const)(
+      "does not repeat a reload by %s that failed to bind, until HAProxy has been repaired",
+      async (reloadMethod) => {
+        const sandbox = new HaproxySandbox(reloadMethod, shell);
+        const a = await startWebMember("web-a");
+        await sandbox.start();
+        // The backoff must not end because the machine is slow.
+        sandbox.writeScript(
+          "bin/date",
+          'echo >>"$DIR/ticks"; echo $(($(wc -l <"$DIR/ticks") * 2))',
+        );
+        const original = sandbox.read("haproxy.cfg");
+        sandbox.write("haproxy.cfg", `${original}listen taken\n  bind ${a.ip}:${a.tags?.port}\n`);
+        for (const _ of [1, 2]) expect(await sandbox.update([a])).toMatchObject({ status: 1 });
+        await expect.poll(() => sandbox.master()).toMatch(/^1 1 /);
+        sandbox.write("haproxy.cfg", original);
+        process.kill(Number(sandbox.read("haproxy.pid")), "SIGUSR2");
+        await eventually("HAProxy has reloaded", () => /^2 0 \d+/.test(sandbox.master()));
+        expect(await sandbox.update([a])).toEqual(silentSuccess);
+        await waitUntilServedBy(sandbox.target, ["web-a"]);
       },
     );
 
