@@ -79,7 +79,7 @@ function renderHaproxyConfig(
 ): string {
   return `global
   stats socket ${stats} mode 600 level admin expose-fd listeners
-  hard-stop-after 30s
+  mworker-max-reloads 1000
   maxconn 1000
 
 defaults

@@ -98,7 +98,6 @@ pid ${pidFile};
 error_log stderr warn;
 # Use a single worker, so that its PID identifies the loaded configuration.
 worker_processes 1;
-worker_shutdown_timeout 30s;
 events { worker_connections 512; }
 http {
   access_log off;

@@ -18,7 +18,7 @@
 #                         because it is validated as a complete configuration.
 #   NGINX_BEGIN           Begin marker (default: "# gossipd begin", optionally with the role).
 #   NGINX_END             End marker (default: "# gossipd end", optionally with the role).
-#   NGINX_SERVER_OPTIONS  Parameters for each server (default: max_fails=1 fail_timeout=2s).
+#   NGINX_SERVER_OPTIONS  Parameters for each server (default: max_fails=5 fail_timeout=2s).
 #   NGINX_CHECK           Shell command that validates the config (default: nginx -t -q -c "$1").
 #   NGINX_RELOAD          Shell command that reloads nginx (default: send SIGHUP to the master
 #                         process, and wait for a new worker). It must exit with 2 if nginx is not
@@ -34,7 +34,7 @@ case ${1:-} in
     [ -n "$servers" ] || echo '        server 127.0.0.1:1 down;'
     printf '%s\n' "$servers" | while read -r name host port; do
       [ -z "$name" ] || printf '        server %s:%s %s; # %s\n' "$host" "$port" \
-        "${NGINX_SERVER_OPTIONS:-max_fails=1 fail_timeout=2s}" "$name"
+        "${NGINX_SERVER_OPTIONS:-max_fails=5 fail_timeout=2s}" "$name"
     done
     ;;
   check)

@@ -172,7 +172,7 @@ describe.skipIf(missing.length > 0)("nginx.sh with a real nginx", () => {
       ...membersWithHostileTags,
     ]);
     expect(result).toMatchObject({ status: 0, stdout: "" });
-    const options = "max_fails=1 fail_timeout=2s";
+    const options = "max_fails=5 fail_timeout=2s";
     expect(sandbox.read("nginx.conf").match(/^ {8}server .*$/gm)).toEqual(
       membersWithHostileTags.map(
         ({ name, ip, tags }) => `        server ${ip}:${tags?.port} ${options}; # ${name}`,

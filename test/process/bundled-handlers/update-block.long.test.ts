@@ -50,7 +50,7 @@ const haproxy: Proxy = {
 const nginx: Proxy = {
   handler: "nginx.sh",
   envPrefix: "NGINX",
-  line: (name, address) => `        server ${address} max_fails=1 fail_timeout=2s; # ${name}\n`,
+  line: (name, address) => `        server ${address} max_fails=5 fail_timeout=2s; # ${name}\n`,
   emptyBlock: "        server 127.0.0.1:1 down;\n",
 };
 

@@ -37,7 +37,6 @@ async function startSite({ balancer: keys, pool, backend = [] }: SiteOptions) {
   const retries = ["option redispatch", "retries 100", "timeout connect 2s"];
   const scenario = await HaproxyScenario.start({
     backend: ["balance leastconn", "timeout server 1h", ...retries, ...backend],
-    edit: (text) => text.replace(/ +hard-stop-after.*\n/, ""),
   });
   const { haproxy, webs } = scenario;
   const ip = net(20);

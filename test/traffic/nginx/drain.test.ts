@@ -39,7 +39,6 @@ async function startNginx(pool: Readonly<Record<string, unknown>> = {}, listenSu
     renderConfig: (layout) =>
       recommendedNginxConfig(layout)
         .replace("worker_processes 2", "worker_processes 1")
-        .replace("worker_shutdown_timeout 30s;", "")
         .replace(/listen [^;]+/, `$&${listenSuffix}`)
         .replace("location / {", `${location}\nlocation / {`),
   });

@@ -254,8 +254,7 @@ export function globalSection({ statsSocket, stateFile }: HaproxyLayout): string
     stats socket ${statsSocket} mode 600 level admin expose-fd listeners
     stats timeout 2m
     server-state-file ${stateFile}
-    hard-stop-after 30s
-    mworker-max-reloads 20
+    mworker-max-reloads 1000
 `;
 }
 

@@ -106,7 +106,6 @@ export class Nginx {
 export function recommendedNginxConfig({ ip, port, directory, pidFile }: NginxLayout): string {
   return `pid ${pidFile};
 worker_processes 2;
-worker_shutdown_timeout 30s;
 error_log ${directory}/error.log notice;
 events { worker_connections 1024; }
 http {

@@ -163,8 +163,6 @@ export class Recipe {
       HAPROXY_PID_FILE: relocate("/run/haproxy.pid"),
       NGINX_CFG: relocate("/etc/proxy"),
       NGINX_PID_FILE: relocate("/run/nginx.pid"),
-      // Use the value that is documented in handlers/nginx.conf.
-      NGINX_SERVER_OPTIONS: /NGINX_SERVER_OPTIONS="(.*?)"/.exec(files.proxy ?? "")?.[1] ?? "",
     };
     this.target = { host: ip, port };
     this.agentOptions = { args: agentFlags.map(relocate), env };
