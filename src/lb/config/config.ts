@@ -72,8 +72,8 @@ export interface HandlerPoolTraits {
   readonly assumesServersInProxy: true;
   /** The server of a crashed member is removed even if it is the last, or if the agent is isolated. */
   readonly removesCrashedServers: true;
-  /** The tag whose values divide the pool into services. Without it, the pool is one service. */
-  readonly serviceTag: string;
+  /** The pool is divided into services, as `groupByService` describes. Without this, it is one service. */
+  readonly hasServices: true;
   /** The fraction of each service's servers that flap damping leaves in rotation. */
   readonly dampingKeepShare: number;
 }

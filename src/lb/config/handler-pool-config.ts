@@ -18,8 +18,8 @@ const traits: HandlerPoolTraits = {
   assumesServersInProxy: true,
   // Scripts expect every departure, as in Serf.
   removesCrashedServers: true,
-  // Scripts can maintain one backend for each role.
-  serviceTag: "role",
+  // Scripts can maintain one backend for each service.
+  hasServices: true,
   // The panic threshold, which limits damping in other pools, is only one server here.
   dampingKeepShare: 0.5,
 };

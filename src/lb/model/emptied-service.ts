@@ -33,7 +33,7 @@ export function formatServiceLabel(tag: string, value: string): string {
 /**
  * Returns the tag by which reports group a pool's members into services. That is `role`, which scripts
  * get as a field of its own, unless the selector lists the values of another tag instead, as in
- * `app in (shop|blog)`. It has no effect on the rotation, whose safeguards always count by `role`.
+ * `app in (shop|blog)`. The rotation's safeguards use it only if the selector requires no other tag.
  */
 export function selectReportingTag({ terms }: TagSelector): string {
   const required = terms.filter(({ negated }) => !negated);

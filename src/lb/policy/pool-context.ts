@@ -14,6 +14,7 @@ import type {
   AdminStateCause,
   DesiredServer,
 } from "../model/desired-state.js";
+import { selectReportingTag } from "../model/emptied-service.js";
 import type { AdminOverrides } from "./admin-overrides.js";
 import type { PoolCandidates, ServiceEndpoint } from "./candidates.js";
 import {
@@ -120,14 +121,21 @@ export function recordActiveSafeguard(
   ctx.holds.push({ pool: ctx.pool.name, kind, nodes, reason, until });
 }
 
-/** Divides `items` by the service that their servers belong to. */
+/**
+ * Divides `items` by the service that their servers belong to. A service has one role. If the selector
+ * only lists the values of another tag, as in `app in (shop|blog)`, it also has one of those values.
+ */
 export function groupByService<T>(
-  { serviceTag }: PoolConfig,
+  { hasServices, select }: PoolConfig,
   items: readonly T[],
   getServer: (item: T) => ServiceEndpoint,
 ): readonly (readonly T[])[] {
-  if (serviceTag === undefined) return [items];
-  return [...groupBy(items, (item) => getServer(item).tags.get(serviceTag)).values()];
+  if (!hasServices) return [items];
+  // Beside another term, a list is more likely to divide one service, as in `app=shop,zone in (a|b)`.
+  const hasOneTerm = select.terms.filter(({ negated }) => !negated).length === 1;
+  const tag = hasOneTerm ? selectReportingTag(select) : "role";
+  const getService = ({ tags }: ServiceEndpoint): string => `${tags.get("role")}\0${tags.get(tag)}`;
+  return [...groupBy(items, (item) => getService(getServer(item))).values()];
 }
 
 /** Returns true if `deadline` is still ahead, and then schedules another decision for that time. */

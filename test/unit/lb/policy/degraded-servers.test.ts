@@ -81,6 +81,21 @@ test("the handler pool uses the failing servers of a role that has no others", (
   expect(rotation(new PolicyHarness(handlerPool, list).decide())).toBe("1 3");
 });
 
+test.for([
+  ["app in (shop|blog)", "1 2"],
+  ["app in (shop|blog),!lb=off", "1 2"],
+  ["zone=a,app in (shop|blog)", "1"],
+  ["role=web,app in (shop|blog)", "1"],
+  ["app", "1"],
+])("with the selector %j and a failing blog beside a shop, uses %j", ([selector, expected]) => {
+  const [config] = addHandlerPool(undefined, selector, "").balancers;
+  const list = [
+    member("web1", { gossipPort: 1, tags: { app: "shop", zone: "a" } }),
+    member("web2", { gossipPort: 1, tags: { ...conditions.failing.tags, app: "blog", zone: "a" } }),
+  ];
+  expect(rotation(new PolicyHarness(config, list).decide())).toBe(expected);
+});
+
 test.for(["slow", "failing"])("an exclusive pool does not use a %s primary", (condition) => {
   const config = withPool({ exclusive: { epochTag: "role_epoch", noPrimary: "refuse" } });
   const harness = new PolicyHarness(config, members("ready"));
