@@ -5,7 +5,7 @@ import {
 } from "../../base/cluster/degraded.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { PoolConfig } from "../config/config.js";
-import type { PoolCandidate } from "./candidates.js";
+import { isReadyOrDegraded, type PoolCandidate } from "./candidates.js";
 import { requestLivenessCheck } from "./extended-checks.js";
 import { groupByService, isBefore, type PoolContext, requestHealthCheck } from "./pool-context.js";
 import { isServerDown, type PoolEntry, type PoolEntryTable } from "./pool-entries.js";
@@ -73,8 +73,13 @@ class RecoveryTracker {
     for (const key of this.#affected)
       if (!affected.has(key)) this.#recovering.set(key, ctx.now + recoveryPeriod);
     this.#affected = affected;
-    for (const [key, end] of this.#recovering)
-      if (!isBefore(ctx, end)) this.#recovering.delete(key);
+    for (const [key, end] of this.#recovering) {
+      const candidate = ctx.candidates.byKey.get(key);
+      const hasStopped = candidate === undefined || !isReadyOrDegraded(candidate);
+      // A failure ends with its process. An overload does not, and the next process starts cold.
+      const hasEndedEarly = hasStopped && this.#degradation === "failing";
+      if (hasEndedEarly || !isBefore(ctx, end)) this.#recovering.delete(key);
+    }
   }
 
   readonly getCondition = (candidate: PoolCandidate): Condition => {

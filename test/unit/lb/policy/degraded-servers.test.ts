@@ -124,6 +124,19 @@ test.for(["ready", "slow"])(
   },
 );
 
+test.for([
+  { degradation: "failing", stop: "draining", expected: "1" },
+  { degradation: "failing", stop: "unready", expected: "1" },
+  { degradation: "slow", stop: "draining", expected: "1 2" },
+])(
+  "if one of two $degradation servers is $stop and then ready, the pool uses $expected",
+  ({ degradation, expected, stop }) => {
+    const harness = new PolicyHarness(edgeConfig, members(`${degradation} ${degradation}`));
+    harness.setMembers(members(`${stop} ${degradation}`));
+    expect(rotation(harness.setMembers(members(`ready ${degradation}`)))).toBe(expected);
+  },
+);
+
 test("the first server to recover from a stall does not displace one that is still slow", () => {
   const harness = new PolicyHarness(edgeConfig, members("failing failing"));
   expect(rotation(harness.setMembers(members("ready slow")))).toBe("1 2");
