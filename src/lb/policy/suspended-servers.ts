@@ -1,6 +1,6 @@
 import { getHealthCheck } from "../config/config.js";
 import { requestLivenessCheck } from "./extended-checks.js";
-import { type PoolContext, requestHealthCheck } from "./pool-context.js";
+import { groupByService, type PoolContext, requestHealthCheck } from "./pool-context.js";
 import { compareEntriesByKey, type PoolEntry } from "./pool-entries.js";
 import { isUp } from "./server-state.js";
 
@@ -33,9 +33,10 @@ export function selectSuspendedServers(
   for (const { endpoint } of suspected) requestLivenessCheck(ctx, endpoint);
   if (pool.onSuspect === "none") return new Set();
   const failing = suspected.filter((entry) => checkSuspect(ctx, entry));
-  // If no server responds, a suspension has nowhere to move the traffic. It would only reload the
-  // proxy, and HAProxy then marks each server down at its first failed check and stops retrying.
-  const suspects = isPoolSilent(ctx, ready, kept) ? failing.filter(isSuspended) : failing;
+  // If no server of a service responds, a suspension has nowhere to move the traffic. It would only
+  // reload the proxy, and HAProxy then marks each server down at its first failed check and stops retrying.
+  const silent = listSilentServers(ctx, ready, kept);
+  const suspects = failing.filter((entry) => isSuspended(entry) || !silent.has(entry));
   suspects.sort(
     (a, b) => Number(isSuspended(b)) - Number(isSuspended(a)) || compareEntriesByKey(a, b),
   );
@@ -67,18 +68,34 @@ function checkSuspect(ctx: PoolContext, entry: PoolEntry): boolean {
 }
 
 /**
- * Returns true if every ready server is suspect and no server has passed its liveness check, as
- * during a pause of their common machine. A pending check has not passed, because the checks of one
- * outage fail milliseconds apart. A pool without health checks cannot show that a suspect works, so
- * it never counts as silent.
+ * Returns the servers of a silent pool, or else those of its silent services. A service with only one
+ * server does not count, because beside a working service that server is more likely lost than paused.
  */
-function isPoolSilent(
+function listSilentServers(
   ctx: PoolContext,
   ready: readonly PoolEntry[],
   kept: readonly PoolEntry[],
+): ReadonlySet<PoolEntry> {
+  const [all, keptSet] = [[...ready, ...kept], new Set(kept)];
+  if (isSilent(ctx, all, keptSet)) return new Set(all);
+  const services = groupByService(ctx.pool, all, ({ endpoint }) => endpoint);
+  return new Set(services.filter((it) => it.length > 1 && isSilent(ctx, it, keptSet)).flat());
+}
+
+/**
+ * Returns true if every ready server of `group` is suspect and none has passed its liveness check, as
+ * during a pause of their common machine. A pending check has not passed, because the checks of one
+ * outage fail milliseconds apart. A group without health checks cannot show that a suspect works, so
+ * it never counts as silent.
+ */
+function isSilent(
+  ctx: PoolContext,
+  group: readonly PoolEntry[],
+  kept: ReadonlySet<PoolEntry>,
 ): boolean {
+  const ready = group.filter((entry) => !kept.has(entry));
   if (!ready.every((entry) => isSuspect(ctx, entry))) return false;
-  if (kept.some(({ state }) => state.name === "disputed")) return false;
+  if (group.some(({ state }) => state.name === "disputed")) return false;
   const checked = ready.filter(({ endpoint }) => getHealthCheck(ctx.pool, endpoint) !== undefined);
   const results = checked.map(({ endpoint }) => requestLivenessCheck(ctx, endpoint));
   return results.length > 0 && !results.includes("yes");

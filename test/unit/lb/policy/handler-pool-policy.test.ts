@@ -119,6 +119,25 @@ describe.for([{ isolated: false }, { isolated: true }])(
   },
 );
 
+test.for([
+  { names: "web1 web2 web3 api1", silent: "web1 web2 web3", ready: "api1 web1 web2 web3" },
+  { names: "web1 web2 api1 api2", silent: "web1 web2 api1", ready: "api2 web1 web2" },
+  { names: "web1 web2 api1", silent: "web1", ready: "api1 web2" },
+  { names: "web1 api1", silent: "web1", ready: "api1" },
+])("of $names, keeps $ready in rotation while $silent are silent", ({ names, ready, silent }) => {
+  const [balancer] = addHandlerPool(undefined, "role in (web|api)", "").balancers;
+  const servers = names.split(" ").map((name, index) => {
+    const tags = { role: name.slice(0, 3), port: "80" };
+    return member(name, { ip: `10.0.0.${index + 1}`, tags });
+  });
+  const harness = new PolicyHarness(balancer);
+  for (const { ip } of servers) harness.checkResults.set(`${ip}:80`, "yes");
+  harness.setMembers(servers);
+  const paused = servers.map((it) => ({ ...it, suspected: silent.includes(it.name) }));
+  for (const { ip, suspected } of paused) if (suspected) harness.checkResults.set(`${ip}:80`, "no");
+  expect(readyNodes(harness.setMembers(paused)).join(" ")).toBe(ready);
+});
+
 describe("flap damping", () => {
   const [balancer] = addHandlerPool(undefined, "role", "").balancers;
 
