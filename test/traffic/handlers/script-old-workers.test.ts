@@ -197,3 +197,30 @@ describe
     expect(String(await once(client, "data"))).toContain("200 OK");
   });
 });
+
+describe.skipIf(missingPrograms("nginx", "ss").length > 0)(
+  "an old nginx worker's request to another port of a removed server",
+  () => {
+    test.for([
+      { host: "is alone at its address", neighbours: [], drains: [{ inUse: 1 }] },
+      { host: "shares its address with a listed one", neighbours: [8080], drains: [] },
+    ])("leaves the drains $drains if the server $host", async ({ drains, neighbours }) => {
+      const { clock, connectClient, reload, requests, server, workers } = await startProxy("nginx");
+      await connectClient("GET / HTTP/1.1\r\nHost: test\r\n\r\n");
+      await eventually("the request arrives", () => requests.length === 1);
+      const start = workers.startChange();
+      await reload();
+      const listed = neighbours.map((port) => ({ ...server, node: "web2", port }));
+      workers.recordChange([{ ...server, port: 9090 }], listed, start);
+      await eventually("the old worker is found", async () => {
+        clock.now += 50;
+        return (await workers.observe()).oldWorkers === 1;
+      });
+      const observeLater = async () => {
+        clock.now += 60_000;
+        return (await workers.observe()).servers;
+      };
+      await expect.poll(observeLater).toMatchObject(drains);
+    });
+  },
+);

@@ -13,7 +13,7 @@ import {
   type TcpConnection,
 } from "../../../system/network/tcp-connections.js";
 import { isStillRunning, type ProcessEntry } from "../../../system/processes/processes.js";
-import type { OldWorker, WorkerActivity } from "./old-worker.js";
+import type { OldWorker, WorkerActivity, WorkerServer } from "./old-worker.js";
 import { destroyTcpConnections, readTcpTraffic, type TcpTraffic } from "./socket-control.js";
 
 /** What a proxy's configuration allows its clients to do in an old worker. */
@@ -24,6 +24,8 @@ export interface ClientRules {
   isPersistent(pool: string, client: TcpConnection): boolean;
   /** Whether the pool has clients that do not use TCP, and that therefore cannot be seen. */
   hasHiddenClients?(pool: string): boolean;
+  /** Whether a connection to any port of `ip` may be a request to the server that was removed there. */
+  usesAnyPort?(ip: string): boolean;
   /** Whether a client without a connection to a server can be closed without losing a response. */
   readonly canCloseClients: boolean;
 }
@@ -95,8 +97,12 @@ export function deriveActivity(
     isOpaque ||
     rules.hasHiddenClients?.(pool) === true ||
     clients.some((client) => rules.isMultiplexed(pool, client));
+  const listRequests = (server: WorkerServer): readonly TcpConnection[] =>
+    rules.usesAnyPort?.(server.ip)
+      ? outgoing.filter(({ remote }) => remote.ip === server.ip)
+      : filterConnectionsTo(outgoing, server);
   return {
-    listConnections: (server) => filterConnectionsTo(outgoing, server).map(({ inode }) => inode),
+    listConnections: (server) => listRequests(server).map(({ inode }) => inode),
     mayAccept,
     mayRoute: (pool) => mayAccept(pool) || mayHideRequest(pool),
     hasQueuedRequest: () => false,
