@@ -4,13 +4,13 @@
 
 import type { Socket } from "node:net";
 import { isDeepStrictEqual } from "node:util";
-import type { Member } from "../../base/cluster/member.js";
+import { type Member, stateTagName } from "../../base/cluster/member.js";
 import { compareByName } from "../../base/text/compare-strings.js";
 import type { HandlerEvent } from "../../handlers/script/handler-input.js";
 import type { PoolRunTracker } from "../../handlers/script/pool-run-tracker.js";
 import { matchesSelector, type TagSelector } from "../../lb/model/selector.js";
 import type { MemberFilter, PoolMemberView } from "../../rpc/api.js";
-import { compileMemberFilter } from "../member/member-list.js";
+import { compileAnchored, compileMemberFilter } from "../member/member-list.js";
 
 export interface PoolMemberViewDeps {
   readonly runs: Pick<PoolRunTracker, "identify">;
@@ -24,6 +24,8 @@ export interface PoolMemberViewDeps {
 export function createPoolMemberView(deps: PoolMemberViewDeps): PoolMemberView {
   return async (client: Socket, filter?: MemberFilter) => {
     const matches = filter ? compileMemberFilter(filter) : () => true;
+    // Such a list is not for the proxy, and asks for the very members that the rotation omits.
+    if (filter && excludesReadyMembers(filter)) return undefined;
     const origin = await deps.runs.identify(client);
     const list = (rotation: readonly Member[], announced?: readonly Member[]): Member[] =>
       applyRotation(deps.members(), deps.selector, rotation, announced).filter(matches);
@@ -76,6 +78,12 @@ export function applyRotation(
     view.set(server.name, { ...server, protocol, delegate, status: "alive" });
   }
   return [...view.values()].sort(compareByName);
+}
+
+/** A ready member has the state `ready` or no such tag, which a filter matches as an empty one. */
+function excludesReadyMembers({ tags }: MemberFilter): boolean {
+  const pattern = tags.get(stateTagName);
+  return pattern !== undefined && !["ready", ""].some(compileAnchored(stateTagName, pattern));
 }
 
 function getNameAndStatus({ name, status }: Member): readonly string[] {

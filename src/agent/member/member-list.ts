@@ -72,7 +72,8 @@ export function compileMemberFilter(filter: MemberFilter): (member: Member) => b
     tags.every(({ tag, test }) => test(member.tags.get(tag) ?? ""));
 }
 
-function compileAnchored(field: string, text: string): (value: string) => boolean {
+/** Compiles the pattern of one `field` of a filter. See {@link compileMemberFilter}. */
+export function compileAnchored(field: string, text: string): (value: string) => boolean {
   try {
     if (text.length > maxPatternLength)
       throw new RangeError(`pattern is longer than ${maxPatternLength} characters`);

@@ -95,6 +95,17 @@ describe.runIf(canRunClients)("clients", () => {
     },
   );
 
+  test.for([
+    { state: "draining|maint.*", list: "ordinary" },
+    { state: "ready|draining", list: "pool's" },
+    { state: "(draining)?", list: "pool's" },
+    { state: "", list: "pool's" },
+  ])("gives the $list list to a script that filters by state=$state", async ({ list, state }) => {
+    const { accepted, view } = await startRun('bash -c "$CLIENT"');
+    const filter = { name: "", status: "alive", tags: new Map([["state", state]]) };
+    expect((await view(await accepted, filter)) ? "pool's" : "ordinary").toBe(list);
+  });
+
   test("leaves out a client that is older than the run", async () => {
     const { accepted, port, run, view } = await startRun("sleep 30");
     connect(port, "127.0.0.1").resume();
