@@ -17,7 +17,13 @@ export function isTypedCommand(
   if (command.pid === command.session) return true;
   // A terminal is as old as the leader of its session.
   const leader = readEntry(command.session);
-  return leader !== undefined && leader.startTicks < sinceTicks;
+  if (leader === undefined) return false;
+  if (leader.startTicks < sinceTicks) return true;
+  // With `use_pty`, sudo opens a terminal of its own, so the command is typed if sudo was.
+  const opener = readEntry(leader.ppid);
+  if (opener === undefined || !isTypedCommand(opener, sinceTicks, readEntry)) return false;
+  // If sudo is all that its terminal runs, as in `ssh -t HOST sudo SCRIPT`, it must run nothing else.
+  return opener.pid !== opener.session || command.ppid === leader.pid;
 }
 
 /**
