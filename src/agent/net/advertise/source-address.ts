@@ -13,6 +13,7 @@ import { raceTimeout } from "../../../system/timers.js";
 import { resolveJoinTargets } from "../seeds/join-targets.js";
 import { defaultGossipPort } from "../sockets/addresses.js";
 import { getHostAddresses, getHostSubnets } from "../sockets/interfaces.js";
+import { toStableIp } from "../sockets/stable-address.js";
 
 /**
  * Timeout for resolving seed names. At start-up, names that do not resolve yet are retried for this
@@ -172,13 +173,16 @@ export const systemRouteFinder = {
     const resolved = await raceTimeout(timeout, resolveJoinTargets(seeds, defaultGossipPort));
     return resolved?.targets ?? [];
   },
-  /** Returns the local source address of the route to `to`, or undefined if there is no route. */
+  /**
+   * Returns the local source address of the route to `to`, or undefined if there is no route. A
+   * temporary address is replaced by the stable one, unless it is the destination itself.
+   */
   getSourceAddress: (to: Address): Promise<Bytes | undefined> =>
     new Promise((resolve) => {
       const socket = createSocket(isIpv4(to.ip) ? "udp4" : "udp6");
       const finish = (source: Bytes | undefined): void => {
         socket.close();
-        resolve(source);
+        resolve(source === undefined || isSameIp(source, to.ip) ? source : toStableIp(source));
       };
       socket.once("error", () => finish(undefined));
       // Connecting a UDP socket sends nothing. It only performs a route lookup.

@@ -4,6 +4,7 @@ import {
   formatIp,
   isSameAddress,
   isSameIp,
+  unmapIpv4,
 } from "../../../base/cluster/address.js";
 import {
   type IpRange,
@@ -68,9 +69,15 @@ function judgeAdvertisedAddress(
     (subnet) => isIpInRanges([subnet], advertised.ip) && isIpInRanges([subnet], peer.ip),
   );
   const from = seenAs ?? source;
-  if (from !== undefined && !isOnLink && !isSameIp(from, advertised.ip)) return "other-network";
+  if (from !== undefined && !isOnLink && !isSameSource(from, advertised.ip)) return "other-network";
   if (!isOwnAddress(advertised, { ...local, advertised: bound })) return "forwarded";
   return isOnLink || seenAs !== undefined ? "correct" : "unknown";
+}
+
+/** A host with temporary IPv6 addresses sends from another address of the advertised one's /64. */
+function isSameSource(from: Bytes, advertised: Bytes): boolean {
+  if (unmapIpv4(advertised).length === 4) return isSameIp(from, advertised);
+  return isIpInRanges([{ ip: advertised, bits: 64 }], from);
 }
 
 function isHostIp(ip: Bytes, { subnets }: LocalNetwork): boolean {

@@ -10,6 +10,7 @@ import { OperatorError } from "../../../base/errors.js";
 import type { Bytes } from "../../../base/units.js";
 import { readInterfaces, tryReadInterfaces } from "../../../system/network/network-interfaces.js";
 import { readProcFileSync } from "../../../system/processes/processes.js";
+import { toStableIp } from "./stable-address.js";
 
 /** An address of this host, with its prefix length. */
 export interface HostSubnet extends IpRange {
@@ -43,12 +44,12 @@ function hasInterface(name: string): boolean {
 }
 
 /**
- * Returns the interface's first address that is not link-local. Throws {@link OperatorError} if
- * there is none.
+ * Returns the interface's first address that is not link-local, or the stable one in place of a
+ * temporary one. Throws {@link OperatorError} if there is none.
  */
 export function getInterfaceBindIp(name: string): Bytes {
   const ip = getInterfaceAddresses(name).find((candidate) => !isLinkLocalIp(candidate));
-  if (ip !== undefined) return ip;
+  if (ip !== undefined) return toStableIp(ip);
   throw new OperatorError(`Failed to find usable address for interface '${name}'`);
 }
 
@@ -85,13 +86,13 @@ function parseInterfaceIps(infos: readonly NetworkInterfaceInfo[] = []): Bytes[]
 
 /**
  * Chooses the address to advertise when bound to a wildcard address. Prefers private addresses,
- * then IPv4 over IPv6, and never picks a loopback or link-local one. Returns undefined if there is
- * no candidate.
+ * then IPv4 over IPv6, and stable over temporary ones. It never picks a loopback or link-local one,
+ * and returns undefined if there is no candidate.
  *
  * Serf fails if there is no private address, and may prefer IPv6.
  */
 export function chooseAdvertiseIp(candidates = getHostAddresses()): Bytes | undefined {
-  const usable = candidates.filter(isRoutableIp);
+  const usable = candidates.filter(isRoutableIp).map((ip) => toStableIp(ip));
   const best = usable.some(isPrivateIp) ? usable.filter(isPrivateIp) : usable;
   return best.find((ip) => ip.length === 4) ?? best[0];
 }

@@ -60,3 +60,14 @@ test("does not blame the address of a host that cannot list its interfaces", () 
   const local = { advertised: own, bound: own, subnets: [] };
   expect(diagnoseAdvertisedAddress(path, local).verdict).toBe("unknown");
 });
+
+test.for([
+  { seenAs: "fd00:1::abcd", verdict: "correct" },
+  { seenAs: "fd00:2::1", verdict: "other-network" },
+])("judges fd00:1::1 as $verdict if a peer behind a router sees $seenAs", ({ seenAs, verdict }) => {
+  const at = (ip: string): Address => ({ ip: parseTestIp(ip), port: 7946 });
+  const own = ["fd00:1::1/64", "fd00:1::abcd/64", "fd00:2::1/64"].map(parseIpRange);
+  const path = { peer: at("fd00:9::1"), seenAs: parseTestIp(seenAs), source: undefined };
+  const local = { advertised: at("fd00:1::1"), bound: at("::"), subnets: own };
+  expect(diagnoseAdvertisedAddress(path, local).verdict).toBe(verdict);
+});
