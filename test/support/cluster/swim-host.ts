@@ -31,7 +31,7 @@ import { RecordedMeter } from "../metrics/recorded-meter.js";
 export const stockVersions: Bytes = Uint8Array.of(1, 5, 2, 2, 5, 5);
 
 export function address(text: string): Address {
-  const [ip, port] = text.split(":");
+  const [, ip, port] = /^\[?(.*?)\]?:(\d+)$/.exec(text) ?? [];
   return { ip: parseIp(ip as string) as Bytes, port: Number(port) };
 }
 

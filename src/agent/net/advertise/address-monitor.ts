@@ -13,7 +13,7 @@ import {
 } from "../../../base/errors.js";
 import type { StructuredLogger } from "../../../base/log.js";
 import type { Transitions } from "../../../base/transitions.js";
-import type { Bytes, Millis } from "../../../base/units.js";
+import { type Bytes, type Instant, type Millis, seconds } from "../../../base/units.js";
 import type { EventHistory } from "../../../observe/event-history.js";
 import type { Serf } from "../../../serf/serf.js";
 import { scheduleTimeout } from "../../../system/timers.js";
@@ -50,6 +50,12 @@ const pollInterval: Millis = 1_600;
 const pollsBetweenFullChecks = { connected: 10, alone: 60 };
 
 /**
+ * How long after the start a working address still gives way to one whose network was late, so that the
+ * choice does not depend on the order at boot. Later, the application may rely on the address.
+ */
+const bootPeriod: Millis = seconds(60);
+
+/**
  * What the monitor is doing.
  *
  * - `stopped`: it has not been started, or the agent is leaving. A poll may still be finishing.
@@ -60,8 +66,11 @@ type Phase = "stopped" | "waiting" | "polling";
 
 type MonitorEvent = "start" | "poll" | "finish" | "stop";
 
-/** Why the address changes: the host's has changed, the seeds have got a route, or a guess was wrong. */
-type MoveReason = "host" | "seeds" | "unreachable";
+/**
+ * Why the address changes: the host's has changed, the seeds have got a route, a guess was wrong, or the
+ * network of a replaced guess has come up.
+ */
+type MoveReason = "host" | "seeds" | "unreachable" | "reachable";
 
 const phaseTransitions: Transitions<Phase, MonitorEvent> = {
   stopped: { start: "waiting" },
@@ -114,6 +123,7 @@ export class AddressMonitor {
   #phase: Phase = "stopped";
   #state: AddressState;
   #bound: Address;
+  #bootEndsAt: Instant = 0;
   #pollsSinceFullCheck = 0;
   /** The source addresses of the routes when the interfaces were last listed. */
   #checkedSources: string | undefined;
@@ -164,6 +174,7 @@ export class AddressMonitor {
     }
     if (isLocal) this.#updateState({ kind: "find" });
     this.#selector.start();
+    this.#bootEndsAt = this.#deps.routes.now() + bootPeriod;
     this.#dispatch("start");
     this.#schedulePoll();
   }
@@ -208,8 +219,9 @@ export class AddressMonitor {
     if (this.#state.name === "guessed" && !this.#verifier.isVerifying && this.#isOnOtherHost(name))
       this.#updateState({ kind: "reach" });
     if (this.#phase !== "waiting") return;
-    // Only a poll can notice that a lost or former address is back.
+    // Only a poll can notice that a lost or former address is back, or that a late network is up.
     if (this.#state.name === "lost" || this.#selector.hasFormerAddress) return;
+    if (this.#awaitsLateNetwork) return;
     const { routes, serf } = this.#deps;
     if (serf.health(routes.now()).awareness === 0) this.#schedulePoll();
   }
@@ -218,6 +230,14 @@ export class AddressMonitor {
   get #isProvisional(): boolean {
     if (this.#phase === "stopped") return false;
     return this.#state.name === "guessed" || getReplacedGuess(this.#state) !== undefined;
+  }
+
+  /** Whether the agent has just started, and may have chosen its address before a network was up. */
+  get #awaitsLateNetwork(): boolean {
+    const state = this.#state;
+    if (state.name === "configured" || state.name === "lost") return false;
+    if (this.#deps.routes.now() >= this.#bootEndsAt) return false;
+    return this.#selector.awaitsIpv4 || getReplacedGuess(state) !== undefined;
   }
 
   #dispatch(event: MonitorEvent): void {
@@ -269,6 +289,7 @@ export class AddressMonitor {
     else if (plan.autoSelectsAddress) await this.#followHost(isDue, ips);
     else await this.#reportLostAddress();
     this.#checkedSources = sources;
+    if (this.#awaitsLateNetwork) await this.#followLateNetwork();
   }
 
   async #followInterface(name: string): Promise<void> {
@@ -297,6 +318,19 @@ export class AddressMonitor {
     if (chosen === undefined || (state.name === "guessed" && this.#state !== state)) return;
     // Automatically chosen addresses use the 16-byte form. See `resolveAdvertisedAddress`.
     this.#advertise(toIpv4MappedIp(chosen), "host");
+  }
+
+  /** Moves to the address that the agent would have chosen if all networks had been up at its start. */
+  async #followLateNetwork(): Promise<void> {
+    const ipv4 = await this.#selector.selectLateIpv4(this.advertised.ip);
+    if (ipv4 !== undefined) return this.#advertise(toIpv4MappedIp(ipv4), "seeds");
+    const state = this.#state;
+    const ip = getReplacedGuess(state);
+    if (ip === undefined) return;
+    const isReachable = await this.#verifier.hasBecomeReachable({ ...this.advertised, ip });
+    // A verification may have changed the address during the probes.
+    if (isReachable && this.#state === state)
+      this.#advertise(ip, "reachable", this.#verifier.contacts);
   }
 
   /**
@@ -357,7 +391,8 @@ export class AddressMonitor {
     const address = { ip, port: this.advertised.port };
     logMove(log, reason, formatAddress(this.advertised), formatAddress(address));
     const from = this.advertised.ip;
-    this.#updateState(reason === "unreachable" ? { kind: "correct", from } : { kind: "move" });
+    const isVerified = reason === "unreachable" || reason === "reachable";
+    this.#updateState(isVerified ? { kind: "correct", from } : { kind: "move" });
     move(address, contacts);
   }
 
@@ -386,6 +421,12 @@ function logMove(log: StructuredLogger, reason: MoveReason, from: string, to: st
       return;
     case "seeds":
       log.info({ from, to }, "advertising the source address of the route to the seeds");
+      return;
+    case "reachable":
+      log.info(
+        { from, to },
+        "advertising the first address again, because it has become reachable",
+      );
       return;
     case "unreachable":
       log.warn(

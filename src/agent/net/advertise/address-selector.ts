@@ -1,5 +1,5 @@
 import { type Address, isSameIp } from "../../../base/cluster/address.js";
-import { type IpRange, isIpInRanges } from "../../../base/cluster/ip-ranges.js";
+import { type IpRange, isIpInRanges, isRoutableIp } from "../../../base/cluster/ip-ranges.js";
 import type { Member } from "../../../base/cluster/member.js";
 import { type Bytes, type Millis, seconds } from "../../../base/units.js";
 import { chooseAdvertiseIp } from "../sockets/interfaces.js";
@@ -7,6 +7,7 @@ import type { AddressState } from "./address-state.js";
 import { choosePrimaryIp } from "./primary-address.js";
 import {
   findSourceAddress,
+  isIpv4,
   isReachableFrom,
   type RouteFinder,
   resolveSeedAddresses,
@@ -76,6 +77,11 @@ export class AddressSelector {
     return this.#formerIps.length > 0;
   }
 
+  /** Whether IPv6 may have been chosen only because the host had no IPv4 address, as before DHCP. */
+  get awaitsIpv4(): boolean {
+    return this.#seeds.length > 0 && !this.#knownIps.some(isRoutableIpv4);
+  }
+
   /** Whether the host had `ip` when the advertised address was chosen. It lists no interfaces. */
   isKnownIp(ip: Bytes): boolean {
     return includesIp(this.#knownIps, ip);
@@ -108,6 +114,19 @@ export class AddressSelector {
     this.#knownIps = hostIps;
     this.#knownSubnets = this.#routes.hostSubnets();
     return candidate;
+  }
+
+  /**
+   * Repeats the choice of start-up if the host has received its first IPv4 address since. Returns the
+   * result if that is an IPv4 address, which the caller must advertise.
+   */
+  async selectLateIpv4(advertised: Bytes): Promise<Bytes | undefined> {
+    if (!this.awaitsIpv4 || !this.#routes.hostAddresses().some(isRoutableIpv4)) return undefined;
+    const seeds = await resolveSeedAddresses(this.#seeds, this.#routes);
+    const source = await this.findSource(seeds, advertised);
+    if (source === undefined || !isIpv4(source)) return undefined;
+    this.start();
+    return source;
   }
 
   /**
@@ -166,6 +185,10 @@ export class AddressSelector {
 
 function includesIp(ips: readonly Bytes[], wanted: Bytes): boolean {
   return ips.some((ip) => isSameIp(ip, wanted));
+}
+
+function isRoutableIpv4(ip: Bytes): boolean {
+  return isIpv4(ip) && isRoutableIp(ip);
 }
 
 function isAlive({ status }: Member): boolean {

@@ -54,11 +54,12 @@ export interface GuessVerifierDeps {
  * agents are asked for acks at both addresses, and {@link judgeGuess} compares the results. An address
  * is thus only replaced by one that is known to work. A host with one address sends no extra packet.
  *
- * How it can go wrong. An address whose network is down during the first contact is replaced. Serf
- * 0.8 sends every ack to the packet's source, and so confirms any guess. An agent that joins verifies
- * its guess first. One that is contacted instead, or that rejoins through its snapshot, has already
- * announced it, so handlers get a join at the wrong address, a departure and another join. Serf agents
- * then log a name conflict, and accept the correction about 5 s later. The correction is not stored.
+ * How it can go wrong. An address whose network is down during the first contact is replaced, and
+ * returns only if that network works within the agent's first minute. Serf 0.8 sends every ack to the
+ * packet's source, and so confirms any guess. An agent that joins verifies its guess first. One that
+ * is contacted instead, or that rejoins through its snapshot, has already announced it, so handlers
+ * get a join at the wrong address, a departure and another join. Serf agents then log a name conflict,
+ * and accept the correction about 5 s later. The correction is not stored.
  *
  * `-iface`, or a specific address in `-bind` or `-advertise`, disables the extension.
  */
@@ -66,6 +67,8 @@ export class GuessVerifier {
   readonly #deps: GuessVerifierDeps;
   /** The latest contact comes first. Bounded by {@link maxContacts}. */
   #contacts: readonly Address[] = [];
+  /** The agents that could not reach the replaced guess. Bounded by {@link maxTargets}. */
+  #stranded: readonly Address[] = [];
   #unackedProbes = 0;
   #verification: Promise<void> | undefined;
 
@@ -75,6 +78,10 @@ export class GuessVerifier {
 
   get isVerifying(): boolean {
     return this.#verification !== undefined;
+  }
+
+  get contacts(): readonly Address[] {
+    return this.#contacts;
   }
 
   /** Verifies the guess with these contacts, among others. Resolves when that has ended. */
@@ -89,6 +96,13 @@ export class GuessVerifier {
   recordUnackedProbe(): void {
     this.#unackedProbes += 1;
     if (Number.isInteger(Math.log2(this.#unackedProbes))) void this.#start();
+  }
+
+  /** Whether the agents for whose sake a guess was replaced can reach it now, and so can the peers. */
+  async hasBecomeReachable(replaced: Address): Promise<boolean> {
+    const agents = await this.#listAgents(this.#stranded);
+    await Promise.all(agents.map((agent) => this.#probe(agent, replaced)));
+    return agents.length > 0 && agents.every(({ acks }) => acks.length > 0);
   }
 
   #start(): Promise<void> {
@@ -114,6 +128,8 @@ export class GuessVerifier {
     // The host may have lost the address in the meantime.
     const current = getGuess();
     if (ip === undefined || current === undefined || !isSameAddress(current, guess)) return;
+    if (isReplaced)
+      this.#stranded = agents.flatMap((it) => (countAcks(it, guess.ip) > 0 ? [] : it.target));
     onVerified(ip, this.#contacts);
   }
 

@@ -137,7 +137,7 @@ function isMultiHomed(ips: readonly Bytes[]): boolean {
   return ipv4s > 1 || ips.length - ipv4s > 1;
 }
 
-function isIpv4(ip: Bytes): boolean {
+export function isIpv4(ip: Bytes): boolean {
   return unmapIpv4(ip).length === 4;
 }
 

@@ -13,6 +13,8 @@ import { createMember } from "../../../../support/members.js";
 import { RecordedLog } from "../../../../support/recorded-log.js";
 
 interface Host {
+  /** The initial address, by default 10.0.0.1:7946. */
+  readonly advertised?: string;
   /** The host's addresses. The first is the default source address. */
   readonly addresses: readonly string[];
   /** The prefix lengths that differ from 24. */
@@ -36,7 +38,7 @@ interface Host {
   readonly plan?: Partial<AddressMonitorDeps["plan"]>;
 }
 
-/** An address monitor that initially advertises 10.0.0.1, on a fake host. */
+/** An address monitor on a fake host. */
 class Harness {
   readonly log = new RecordedLog();
   readonly advertised: string[] = [];
@@ -54,7 +56,7 @@ class Harness {
 
   constructor(host: Host) {
     this.host = host;
-    this.#self = member("self", "10.0.0.1:7946", "alive");
+    this.#self = member("self", host.advertised ?? "10.0.0.1:7946", "alive");
     const record = (list: string[], ...addresses: Address[]): void => {
       list.push(addresses.map(formatAddress).join(" "));
     };
@@ -127,6 +129,17 @@ class Harness {
       },
     });
     this.monitor.start();
+  }
+
+  /** Lets 1.6 s pass `times` times, in each of which a peer sends an ack. */
+  async pollDespiteAcks(peer: string, times: number): Promise<void> {
+    for (let time = 0; time < times; time += 1) {
+      const { timersStarted } = this;
+      this.monitor.onAck(peer);
+      const isPostponed = this.timersStarted > timersStarted;
+      if (isPostponed) this.#now += 1_600;
+      else await this.poll();
+    }
   }
 
   async poll(times = 1): Promise<void> {
@@ -530,6 +543,35 @@ describe("a guessed address on a host with two networks", () => {
     expect(await contact(harness)).toHaveLength(moves);
   });
 
+  test("returns if its network comes up in the first minute", async () => {
+    const harness = new Harness(joined);
+    await contact(harness);
+    await harness.pollDespiteAcks(peer, 15);
+    harness.host = { ...joined, ...bothWork };
+    await harness.pollDespiteAcks(peer, 60);
+    expect(harness.advertised).toEqual([`${other}:7946 ${peer}`, `${guess}:7946 ${peer}`]);
+    expect(harness.log.messagesAt("warn")).toHaveLength(1);
+  });
+
+  test("does not return if its network comes up after the first minute", async () => {
+    const harness = new Harness(joined);
+    await contact(harness);
+    await harness.poll(38);
+    harness.host = { ...joined, ...bothWork };
+    await harness.poll(60);
+    expect(harness.advertised).toEqual([`${other}:7946 ${peer}`]);
+  });
+
+  test("does not return while only some members reach it", async () => {
+    const neighbour = "10.0.0.5:7946";
+    const harness = new Harness(joined);
+    await contact(harness);
+    const acks = { ...joined.acks, [neighbour]: [guess] };
+    harness.host = { ...joined, acks, peers: { [neighbour]: "alive" } };
+    await harness.poll(30);
+    expect(harness.advertised).toHaveLength(1);
+  });
+
   test("returns once if the first contact has gone and another reaches only the guess", async () => {
     const balancer = "10.0.0.5:7946";
     const harness = new Harness(alone);
@@ -599,5 +641,32 @@ describe("a guessed address on a host with two networks", () => {
     harness.host = joined;
     await failProbe();
     expect(harness.advertised).toEqual([`${other}:7946`]);
+  });
+});
+
+describe("an IPv6 address that was chosen before the host had an IPv4 address", () => {
+  const [seed4, seed6] = ["10.0.0.5:7946", "[fd00::5]:7946"];
+  const early: Host = {
+    advertised: "[fd00::1]:7946",
+    addresses: ["fd00::1"],
+    seeds: [seed6, seed4],
+    peers: { [seed6]: "alive" },
+    reachable: [seed4, seed6],
+  };
+  const leased = { addresses: ["fd00::1", "10.0.0.1"], routes: { [seed4]: "10.0.0.1" } };
+
+  test.for([
+    { when: "IPv4 arrives in the first minute", polls: 15, moves: ["10.0.0.1:7946"] },
+    { when: "IPv4 arrives later", polls: 38, moves: [] },
+    { when: "the IPv4 address leads to no seed", later: { routes: {} }, moves: [] },
+    { when: "no seed accepts IPv4 connections", later: { reachable: [seed6] }, moves: [] },
+    { when: "it was configured", initial: { plan: { autoSelectsAddress: false } }, moves: [] },
+  ])("moves to $moves if $when", async ({ initial, later, moves, polls = 0 }) => {
+    const harness = new Harness({ ...early, ...initial });
+    await harness.pollDespiteAcks(seed6, polls);
+    harness.host = { ...early, ...leased, ...later };
+    await harness.pollDespiteAcks(seed6, 30);
+    await harness.poll(30);
+    expect(harness.advertised).toEqual(moves);
   });
 });
