@@ -110,6 +110,12 @@ export function updateFailure(
   held: readonly DownPoolEntry[],
 ): void {
   const { failure } = entry.state;
+  // A restored server may still be starting, so only a response from another service counts.
+  const isRestored = entry.state.name === "restored" && ctx.pool.probe !== undefined;
+  if (isRestored && checkAddress(ctx, entry) === "other-service") {
+    failure.orphaned = true;
+    entry.confirmFailure(ctx.now);
+  }
   if (!isHealthChecked(ctx, entry)) return;
   // An isolated agent cannot reach any service either, so failed checks prove nothing. A retained
   // or crashed server is exempt, because an agent whose last peer is gone also counts as isolated.

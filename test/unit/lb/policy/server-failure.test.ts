@@ -222,3 +222,20 @@ test.for([
 ])("drains until $deadline ms for $title", ({ deadline, entry, now }) => {
   expect(getDrainDeadline(createPoolContext({ now }), entry.state as OutState)).toBe(deadline);
 });
+
+test.for([
+  { result: "yes", fingerprint: "404 other", after: "dead" },
+  { result: "yes", fingerprint: "200 web", after: "restored" },
+  { result: "yes", fingerprint: undefined, after: "restored" },
+  { result: "no", fingerprint: "404 other", after: "restored" },
+  { result: "unknown", fingerprint: undefined, after: "restored" },
+] as const)(
+  "makes a restored server $after if its check returns $result with the fingerprint $fingerprint",
+  ({ after, fingerprint, result }) => {
+    const entry = makeEntry("restored", { reason: "vanished" });
+    entry.initialCheck.fingerprint = "200 web";
+    const healthChecks = { result: () => result, fingerprint: () => fingerprint };
+    updateFailure(createPoolContext({ healthChecks }), entry, []);
+    expect(entry.state.name).toBe(after);
+  },
+);
