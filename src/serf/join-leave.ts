@@ -17,13 +17,14 @@ import type { LeaveKind } from "./snapshot/snapshot-recorder.js";
 /** Delay before refuting a stale status of the local node that was learned from a push/pull. */
 const refuteDelay: Millis = seconds(1);
 
-/** Implements {@link Serf.join}. */
+/** Implements {@link Serf.join}. With `name`, the only target must prove to be that member. */
 export function joinCluster(
   ctx: SerfContext,
   now: Instant,
   targets: readonly Address[],
   mode: JoinMode,
   done: (result: JoinResult) => void,
+  name?: string,
 ): void {
   const { localState, swim, userEvents } = ctx;
   // Record the current time here, because a seed source may call this directly instead of through a
@@ -33,14 +34,17 @@ export function joinCluster(
     throw new OperatorError("Serf can't Join after Leave or Shutdown");
   userEvents.cutoff.beginJoin(mode);
   localState.isSeekingCluster = true;
-  swim.join(now, targets, (result) => {
+  const onResult = (result: JoinResult): void => {
     if (result.contacted > 0) localState.isSeekingCluster = false;
     userEvents.cutoff.endJoin(mode, result.contacted > 0);
     // Skip the join intent while leaving. Serf broadcasts it anyway, and a member that receives it
     // after the leave intent then mistakes the leave for a failure.
     if (localState.state === "alive" && result.contacted > 0) broadcastJoin(ctx, localState.now);
     done(result);
-  });
+  };
+  const [address] = targets;
+  if (name === undefined || address === undefined) swim.join(now, targets, onResult);
+  else swim.rejoin(now, { name, address }, onResult);
 }
 
 /** Broadcasts a join intent with a Lamport time later than any seen so far. */

@@ -3,7 +3,7 @@ import type { StructuredLogger } from "../../base/log.js";
 import { shuffle } from "../../base/random.js";
 import { formatDuration } from "../../base/time/duration.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
-import { explainJoinFailure } from "../../swim/join.js";
+import { explainJoinFailure, type JoinResult } from "../../swim/join.js";
 import type { SerfContext } from "../context.js";
 import { joinCluster } from "../join-leave.js";
 
@@ -13,6 +13,8 @@ export interface SeedSource {
   readonly text: string;
   /** Whether the caller has already tried to join the source's addresses once. */
   readonly wasTried?: boolean;
+  /** Whether the source is an IP address, which unlike a name does not follow its seed. */
+  readonly isAddress?: boolean;
   /**
    * Resolves the source to addresses or to an error message. `done` is called exactly once, either
    * synchronously or during a later input.
@@ -118,8 +120,8 @@ const maxFailedPerActiveMember = 4;
  * member. Members that left and are nobody's seed are not contacted.
  *
  * How it can go wrong. A decommissioned seed is retried forever; {@link computeSeedRetryDelay}
- * limits that cost. If its address is reused by a node of another cluster with the same encryption
- * settings, the two clusters merge.
+ * limits that cost. If its address is reused by a node of another cluster, the two clusters merge,
+ * unless their keys differ or {@link #findRequiredName} applies.
  *
  * The extension is always enabled.
  */
@@ -141,8 +143,13 @@ export class SeedJoiner {
   #startedAt: Instant = 0;
   /** Earliest time at which a seed may have gone missing. */
   #missingSince: Instant = 0;
-  /** Cached addresses of the active members. Invalidated by every membership change. */
-  #activeAddresses: ReadonlySet<string> | undefined;
+  /** Cached names of the active members, by address. Invalidated by every membership change. */
+  #activeAddresses: ReadonlyMap<string, string> | undefined;
+  /**
+   * The member last seen at each seed that is an IP address, and whether it has left for good. There
+   * is at most one entry for each source.
+   */
+  readonly #seedMembers = new Map<string, { readonly name: string; isRetired: boolean }>();
   /** Number of failed and left members at the last membership change. */
   #departedCount = 0;
   #lastAt: Instant = 0;
@@ -184,6 +191,12 @@ export class SeedJoiner {
   onMembersChanged(now: Instant): void {
     this.#activeAddresses = undefined;
     const { failed, left } = this.#ctx.membership;
+    for (const seed of this.#seedMembers.values()) {
+      // The last verdict stands once the member has been reaped.
+      if (this.#ctx.membership.get(seed.name) === undefined) continue;
+      const record = left.get(seed.name);
+      seed.isRetired = record !== undefined && record.wantsReconnect !== true;
+    }
     const departedCount = failed.size + left.size;
     if (departedCount > this.#departedCount) {
       this.#missingSince = now;
@@ -228,28 +241,45 @@ export class SeedJoiner {
       const targets = [...result];
       shuffle(this.#ctx.random, targets);
       const join: SeedStep<Address> = (at, target, next) =>
-        this.#joinTarget(at, target, reached, next);
+        this.#joinTarget(at, source, target, reached, next);
       this.#runStaggered(time, targets, join, done);
     });
   }
 
-  #joinTarget(now: Instant, target: Address, reached: Set<string> | undefined, done: Done): void {
+  /**
+   * Returns the name that the node at a `-join` address must have once its member has left for good.
+   * Serf never contacts that address again. `-retry-join` also stands for a member's replacement.
+   */
+  #findRequiredName(source: SeedSource, key: string): string | undefined {
+    const seed = source.isAddress === true ? this.#seedMembers.get(key) : undefined;
+    return seed?.isRetired && !this.#options.required.includes(source) ? seed.name : undefined;
+  }
+
+  #joinTarget(
+    now: Instant,
+    source: SeedSource,
+    target: Address,
+    reached: Set<string> | undefined,
+    done: Done,
+  ): void {
     const { firstAttempts, localState, isActive } = this.#ctx;
     const { log, onContact, replay } = this.#options;
     const key = formatAddress(target);
     const recordContact = (): void => {
+      const name = source.isAddress === true ? this.#findActiveName(key) : undefined;
+      if (name !== undefined) this.#seedMembers.set(key, { name, isRetired: false });
       this.#failures.delete(key);
       reached?.add(key);
       firstAttempts.whenSettled(onContact);
       firstAttempts.end(key);
     };
-    if (this.#isActiveAddress(key)) recordContact();
+    if (this.#findActiveName(key) !== undefined) recordContact();
     else if (isActive() && this.#attempts < maxAttemptsPerRound && !this.#inFlight.has(key)) {
       this.#attempts += 1;
       this.#cost += 1;
       this.#inFlight.add(key);
       const mode = reached === undefined ? "retry" : "skip";
-      joinCluster(this.#ctx, now, [target], replay ? "replay" : mode, ({ failures: [failure] }) => {
+      const onResult = ({ failures: [failure] }: JoinResult): void => {
         this.#inFlight.delete(key);
         if (failure !== undefined) {
           this.#recordFailure(key, `Failed to join ${key}: ${explainJoinFailure(failure.reason)}`);
@@ -258,12 +288,14 @@ export class SeedJoiner {
           // A successful join may add no member at this address, for example if the address is
           // shared or the seed is shutting down. Such a push/pull counts towards the round's cost,
           // which slows down retries.
-          if (this.#isActiveAddress(key)) log.info({ seed: key }, "joined a seed");
+          if (this.#findActiveName(key) !== undefined) log.info({ seed: key }, "joined a seed");
           else this.#cost += pushPullCost;
           recordContact();
         }
         done(localState.now);
-      });
+      };
+      const name = this.#findRequiredName(source, key);
+      joinCluster(this.#ctx, now, [target], replay ? "replay" : mode, onResult, name);
       return;
     }
     done(now);
@@ -344,13 +376,13 @@ export class SeedJoiner {
     });
   }
 
-  #isActiveAddress(address: string): boolean {
+  #findActiveName(address: string): string | undefined {
     if (this.#activeAddresses === undefined) {
       const members = Array.from(this.#ctx.membership.records(), ({ member }) => member);
       const active = members.filter(({ status }) => status === "alive" || status === "leaving");
-      this.#activeAddresses = new Set(active.map(({ address }) => formatAddress(address)));
+      this.#activeAddresses = new Map(active.map((it) => [formatAddress(it.address), it.name]));
     }
-    return this.#activeAddresses.has(address);
+    return this.#activeAddresses.get(address);
   }
 
   /**

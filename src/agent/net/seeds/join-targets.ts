@@ -11,9 +11,11 @@ import { isLoopbackIp, isUnspecifiedIp } from "../../../base/cluster/ip-ranges.j
 import {
   asOperatorErrorOrRethrow,
   OperatorError,
+  runIgnoringOperatorError,
   withErrorPrefixAsync,
 } from "../../../base/errors.js";
 import type { StructuredLogger } from "../../../base/log.js";
+import type { Bytes } from "../../../base/units.js";
 import { explainJoinFailure, type JoinResult } from "../../../swim/join.js";
 import {
   filterListenersByIp,
@@ -114,6 +116,11 @@ export function resolveJoinTarget(text: string, defaultPort: number): Promise<Ad
     const ips = ip === undefined ? await lookupHost(host) : [ip];
     return ips.map((resolvedIp) => ({ ip: resolvedIp, port }));
   });
+}
+
+/** Returns the IP address of a seed, or undefined if the seed is a name, a command or invalid. */
+export function parseSeedIp(text: string): Bytes | undefined {
+  return runIgnoringOperatorError(() => parseHostIp(parseJoinTarget(text, 0).host));
 }
 
 /** Returns the SRV name in an address, or undefined if the address is a plain host. */

@@ -14,6 +14,7 @@ import type { SerfDriver } from "../sockets/driver.js";
 import {
   type PeerDiscoveryFunction,
   parseSeedCommand,
+  parseSeedIp,
   resolveJoinTarget,
   resolveJoinTargets,
 } from "./join-targets.js";
@@ -66,6 +67,7 @@ export function startSeedDiscovery(context: SeedDiscoveryDeps): void {
   const { port } = addressMonitor.bound;
   const createSource = (text: string, find: PeerDiscoveryFunction): SeedSource => ({
     text,
+    isAddress: parseSeedIp(text) !== undefined,
     resolve: async (_now, done) => {
       const result = await find().catch(
         (error: unknown) => asOperatorErrorOrRethrow(error).message,

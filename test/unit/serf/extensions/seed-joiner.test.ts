@@ -383,3 +383,32 @@ describe("seed rounds", () => {
     expect(onGiveUp).toHaveBeenCalledOnce();
   });
 });
+
+test.for([
+  { flag: "-join", isAddress: true, end: "permanent", name: "stranger", isJoined: false },
+  { flag: "-join", isAddress: true, end: "permanent", name: "seed", isJoined: true },
+  { flag: "-join", isAddress: true, end: "restart", name: "stranger", isJoined: true },
+  { flag: "-join", isAddress: true, end: "crash", name: "stranger", isJoined: true },
+  { flag: "-join", isAddress: false, end: "permanent", name: "stranger", isJoined: true },
+  { flag: "-retry-join", isAddress: true, end: "permanent", name: "stranger", isJoined: true },
+] as const)(
+  "joins $name at the address of a $flag seed (IP address: $isAddress, end: $end): $isJoined",
+  ({ end, flag, isAddress, isJoined, name }) => {
+    const bench = new SeedFixture();
+    const [web, seed] = [bench.world.add("web"), bench.world.add("seed")];
+    // An agent without seeds or a snapshot asks its peers to reconnect after a restart.
+    const process = bench.world.start(seed, { config: { requestsReconnect: true } });
+    const sources = [{ ...bench.createSource(seed), isAddress }];
+    bench.start(web, flag === "-join" ? { optional: sources } : { required: sources });
+    bench.world.run(seconds(5));
+    expect(bench.aliveMembers(web)).toEqual(["seed", "web"]);
+    if (end !== "crash") process.dispatch((at) => process.serf.leave(at, () => {}, end));
+    bench.world.run(seconds(5));
+    bench.world.crash(seed);
+    bench.world.run(minutes(1));
+    const successor = name === "seed" ? seed : bench.world.add(name, seed.address);
+    bench.world.start(successor);
+    bench.world.run(minutes(2));
+    expect(bench.aliveMembers(successor).includes("web")).toBe(isJoined);
+  },
+);

@@ -3,6 +3,7 @@ import { describe, expect, test } from "vitest";
 import {
   getSelfJoinWarnings,
   parseJoinTarget,
+  parseSeedIp,
   resolveJoinTargets,
 } from "../../../../../src/agent/net/seeds/join-targets.js";
 import {
@@ -164,6 +165,16 @@ test.for([
 });
 
 describe("join targets", () => {
+  test.for([
+    { text: "10.0.0.1", expected: "10.0.0.1" },
+    { text: "web1/10.0.0.1:7947", expected: "10.0.0.1" },
+    { text: "[fd00::1]:7946", expected: "fd00::1" },
+    { text: "balancer:7946", expected: undefined },
+    { text: "exec=echo 10.0.0.1", expected: undefined },
+  ])("parseSeedIp($text) returns $expected", ({ expected, text }) => {
+    expect(parseSeedIp(text)).toEqual(expected && ip(expected));
+  });
+
   test.for([
     { text: "a", target: { host: "a", port: 7 } },
     { text: "a:1", target: { host: "a", port: 1 } },
