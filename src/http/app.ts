@@ -7,15 +7,13 @@ import { groupBy } from "../base/collections.js";
 import { getErrorMessage, InvariantError, OperatorError } from "../base/errors.js";
 import * as json from "../base/json/json-schema.js";
 import { lazyImport } from "../base/lazy-import.js";
+import { authorizeReadRequest, authorizeWriteRequest, listChallenges } from "./authorization.js";
 import type { HttpServerDeps } from "./host.js";
 import { HttpError } from "./http-error.js";
 import { readQueryParameters } from "./inputs.js";
 import { readOnlyRoutes } from "./read-routes.js";
-import {
-  authorizeWriteRequest,
-  rejectCrossSiteRequest,
-  rejectIfBacklogged,
-} from "./request-guards.js";
+import { isRefusedBrowser, sendRefusalPage } from "./refusal-page.js";
+import { rejectCrossSiteRequest, rejectIfBacklogged } from "./request-guards.js";
 import {
   defineGetRoute,
   type HttpEnv,
@@ -24,6 +22,7 @@ import {
   type HttpServerState,
   healthCheckPaths,
   notFoundResponse,
+  openPaths,
   sendJson,
 } from "./route.js";
 import { writeRoutes } from "./write-routes.js";
@@ -89,6 +88,7 @@ export function createRequestHandler({
   app.use(async ({ env, req }, next) => {
     for (const [name, value] of Object.entries(commonHeaders)) env.outgoing.setHeader(name, value);
     rejectCrossSiteRequest(env);
+    if (req.method !== "POST" && !openPaths.includes(req.path)) authorizeReadRequest(env);
     if (!healthCheckPaths.includes(req.path)) rejectIfBacklogged(env);
     await next();
   });
@@ -118,11 +118,12 @@ export function createRequestHandler({
     const hint = "See /v1/openapi.json for the available endpoints.";
     throw new HttpError(404, "no such endpoint", hint);
   });
-  app.onError((error, c) => {
-    const { body, status } = toHttpError(error, host);
-    if (status === 401) c.env.outgoing.setHeader("www-authenticate", 'Bearer realm="gossipd"');
+  app.onError((cause, c) => {
+    const error = toHttpError(cause, host);
+    const { body, status } = error;
+    if (status === 401) c.env.outgoing.setHeader("www-authenticate", listChallenges(c.req.method));
     if (status === 503) c.env.outgoing.setHeader("retry-after", "2");
-    return c.json(body, status);
+    return isRefusedBrowser(c, error) ? sendRefusalPage(c, error) : c.json(body, status);
   });
   const errorHandler = (error: unknown): Response => {
     const { body, status } = toHttpError(error, host);

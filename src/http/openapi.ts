@@ -1,14 +1,15 @@
 import type { Components, JsonSchema } from "../base/json/json-schema.js";
 import { errorBodySchema } from "./http-error.js";
-import { type HttpRoute, healthCheckPaths, type ResponseSpec } from "./route.js";
+import { type HttpRoute, healthCheckPaths, openPaths, type ResponseSpec } from "./route.js";
 
 const info = {
   title: "gossipd",
   version: "1",
   summary: "Inspect and control a gossipd agent and its cluster.",
   description:
-    "The API is served on the `-http-addr` addresses. Read requests do not require authentication. " +
-    "Write requests require the agent's `http_token` as a bearer token, unless sent over a Unix " +
+    "The API is served on the `-http-addr` addresses. Read requests from other hosts require the agent's " +
+    "`http_token`, except for `/metrics`, `/healthz` and `/readyz`. " +
+    "Write requests require it as a bearer token, unless sent over a Unix " +
     "socket. Timestamps are in ISO 8601 format (UTC), and durations are in milliseconds. Future versions " +
     "may add fields. Every GET endpoint also supports HEAD.",
   license: { name: "MIT", identifier: "MIT" },
@@ -18,6 +19,12 @@ const token = {
   type: "http",
   scheme: "bearer",
   description: "The agent's `http_token`. Not required over a Unix socket.",
+};
+
+const password = {
+  type: "http",
+  scheme: "basic",
+  description: "The agent's `http_token` as the password, with any user name. Allows only reads.",
 };
 
 /** Builds the OpenAPI document for `routes`. */
@@ -30,7 +37,7 @@ export function buildOpenApiDocument(routes: readonly HttpRoute[]) {
       [route.method.toLowerCase()]: buildOperation(route, schemas),
     };
   }
-  const components = { securitySchemes: { token }, schemas };
+  const components = { securitySchemes: { token, password }, schemas };
   return { openapi: "3.1.0", info, paths, components };
 }
 
@@ -46,13 +53,16 @@ function buildOperation(route: HttpRoute, schemas: Components): JsonSchema {
     operationId,
     ...(parameters.length > 0 && { parameters }),
     ...(requestSchema && { security: [{ token: [] }], requestBody }),
+    // The empty requirement stands for the agent's own host, which reads without a token.
+    ...(isProtectedRead(route) && { security: [{ token: [] }, { password: [] }, {}] }),
     responses: Object.fromEntries(
       Object.entries(listResponses(route)).map(([status, response]) => {
-        const { description, schema, type = "application/json" } = response;
-        return [
-          status,
-          { description, content: { [type]: { schema: schema.toJsonSchema(schemas) } } },
-        ];
+        const { description, hasPage, schema, type = "application/json" } = response;
+        const content = {
+          [type]: { schema: schema.toJsonSchema(schemas) },
+          ...(hasPage && { "text/html": { schema: { type: "string" } } }),
+        };
+        return [status, { description, content }];
       }),
     ),
   };
@@ -72,15 +82,15 @@ function buildParameters({ headers = {}, parameters = {} }: HttpRoute): JsonSche
 }
 
 function listResponses(route: HttpRoute): Record<number, ResponseSpec> {
-  const { parameters, path, requestSchema } = route;
+  const { method, parameters, path, requestSchema } = route;
   const responses: Record<number, ResponseSpec> = { 200: route.successResponse };
   const add = (status: number, description: string): void => {
-    responses[status] = { description, schema: errorBodySchema };
+    const hasPage = method === "GET" && (status === 401 || status === 403);
+    responses[status] = { description, schema: errorBodySchema, hasPage };
   };
-  add(
-    403,
-    "The Host header is not allowed, the request is cross-site, or a write request was sent over TCP and no `http_token` is configured.",
-  );
+  add(403, describeForbidden(route));
+  if (isProtectedRead(route))
+    add(401, "The request is from another host, and the token is missing or invalid.");
   if (parameters || requestSchema) add(400, "A parameter or the request body is invalid.");
   if (requestSchema) {
     add(401, "The token is missing or invalid.");
@@ -89,4 +99,16 @@ function listResponses(route: HttpRoute): Record<number, ResponseSpec> {
   }
   if (!healthCheckPaths.includes(path)) add(503, "The agent is busy. Try again later.");
   return { ...responses, ...route.otherResponses };
+}
+
+function describeForbidden(route: HttpRoute): string {
+  if (route.method === "POST")
+    return "The Host header is not allowed, the request is cross-site, or it was sent over TCP and no `http_token` is configured.";
+  if (isProtectedRead(route))
+    return "The Host header is not allowed, the request is cross-site, or it is from another host and no `http_token` is configured.";
+  return "The Host header is not allowed, or the request is cross-site.";
+}
+
+function isProtectedRead({ method, path }: HttpRoute): boolean {
+  return method === "GET" && !openPaths.includes(path);
 }

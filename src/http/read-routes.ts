@@ -33,7 +33,7 @@ const readinessSchema = json.component("Readiness", "The readiness of the agent.
   leaving: json.boolean,
 });
 
-/** Read-only routes, which require no token. */
+/** The routes that change no state. */
 export const readOnlyRoutes: readonly HttpRoute[] = [
   defineGetRoute("/v1/members", "members", {
     summary: "List members, sorted by name",
@@ -236,7 +236,7 @@ export function requireLbStatus(c: RouteContext): LbStatus {
 
 /**
  * Replaces the command line in `script` with the handler's name, because arguments may contain
- * secrets and read routes are unauthenticated.
+ * secrets.
  */
 type ScriptRedactor = <Run extends { readonly script: string }>(run: Run) => Run;
 

@@ -1,7 +1,6 @@
 import type { IncomingHttpHeaders } from "node:http";
 import { isIP, type Socket } from "node:net";
 import { hostname } from "node:os";
-import { createTokenVerifier, getClientIp } from "../rpc/listener.js";
 import { readTextFile } from "../system/files/read-text.js";
 import { HttpError } from "./http-error.js";
 import type { HttpExchange } from "./route.js";
@@ -41,41 +40,6 @@ export function rejectIfBacklogged({ server }: HttpExchange): void {
     "response buffer limit exceeded because of slow clients",
     "Try again later.",
   );
-}
-
-/**
- * Authorises a write request to `path` and logs it. Unix socket connections need no token.
- * Otherwise throws `HttpError` if the token is missing or wrong, or if none is configured.
- */
-export function authorizeWriteRequest(
-  { connection, incoming, server }: HttpExchange,
-  path: string,
-): void {
-  if (!connection.isTrusted) checkToken(incoming.headers, server.host.token);
-  const client = connection.isTrusted ? "unix socket" : getClientIp(incoming.socket);
-  server.host.log.info({ client, path }, "http write request");
-}
-
-function checkToken({ authorization = "" }: IncomingHttpHeaders, token: string): void {
-  const verifyToken = createTokenVerifier(token);
-  if (verifyToken === undefined) {
-    throw new HttpError(
-      403,
-      "write requests over TCP are disabled because http_token is not set",
-      "Set http_token in the agent's configuration, or use a Unix socket: -http-addr unix:/PATH.",
-    );
-  }
-  const [, bearer] = /^bearer +(\S+) *$/i.exec(authorization) ?? [];
-  if (bearer === undefined) {
-    throw new HttpError(
-      401,
-      "write requests require a token",
-      "Send the agent's http_token in the header Authorization: Bearer TOKEN.",
-    );
-  }
-  if (!verifyToken(bearer)) {
-    throw new HttpError(401, "invalid token", "The token must match the agent's http_token.");
-  }
 }
 
 /**

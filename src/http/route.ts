@@ -62,6 +62,8 @@ export interface ResponseSpec {
   readonly schema: Schema<unknown>;
   /** The media type, if it is not JSON. */
   readonly type?: string;
+  /** Whether a request that accepts `text/html` gets a page instead. */
+  readonly hasPage?: boolean;
 }
 
 /** An API route. The server dispatches on it and openapi.ts generates its documentation. */
@@ -108,6 +110,9 @@ export function definePostRoute(
  * monitors depend on them.
  */
 export const healthCheckPaths = ["/healthz", "/readyz"];
+
+/** Paths that other hosts can read without a token, because monitors and orchestrators call them. */
+export const openPaths = [...healthCheckPaths, "/metrics"];
 
 export const notFoundResponse = {
   404: { description: "The resource was not found.", schema: errorBodySchema },

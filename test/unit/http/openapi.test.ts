@@ -7,6 +7,7 @@ import {
 } from "../../support/http/openapi-validation.js";
 import { ScriptedHost, secret, startHttpFixture } from "../../support/http/scripted-host.js";
 import { createMember } from "../../support/members.js";
+import { fakeClientAddress } from "../../support/system/client-address.js";
 
 const json = { "content-type": "application/json" };
 const authorised = { ...json, authorization: "Bearer right" };
@@ -19,7 +20,7 @@ interface Call {
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: string;
   /** The agent state that the call requires. */
-  readonly precondition?: "no balancer" | "not ready" | "no page" | "slow clients";
+  readonly precondition?: "no balancer" | "not ready" | "no page" | "slow clients" | "other host";
 }
 
 const gets = Object.keys(paths).filter((path) => paths[path]?.get !== undefined);
@@ -43,6 +44,16 @@ const calls: readonly Call[] = [
   ...gets
     .filter((path) => !healthPaths.includes(path))
     .map((path): Call => ({ method: "GET", path, status: 503, precondition: "slow clients" })),
+  ...gets
+    .filter((path) => !healthPaths.includes(path) && path !== "/metrics")
+    .map((path): Call => ({ method: "GET", path, status: 401, precondition: "other host" })),
+  {
+    method: "GET",
+    path: "/",
+    status: 401,
+    headers: { accept: "text/html" },
+    precondition: "other host",
+  },
   { method: "GET", path: "/readyz", status: 503, precondition: "not ready" },
   { method: "GET", path: "/v1/lb", status: 404, precondition: "no balancer" },
   { method: "GET", path: "/", status: 404, precondition: "no page" },
@@ -89,6 +100,7 @@ test.for(calls)("$method $path responds $status with the documented schema", asy
     createHost(precondition),
     precondition === "no page",
   );
+  if (precondition === "other host") fakeClientAddress(Number(new URL(url).port), "10.255.254.9");
   const headers = call.headers ?? (method === "POST" ? authorised : {});
   const response = await fetch(`${url}${path}`, { method, headers, ...(body ? { body } : {}) });
   expect(response.status).toBe(status);
