@@ -14,6 +14,7 @@ import {
   createPathProber,
   type PathProber,
 } from "./net/diagnosis/path-check.js";
+import { createTrustMatcher } from "./net/trust/trusted-networks.js";
 import { registerDoctorQueries } from "./queries/doctor-queries.js";
 import { registerMembershipViewQueries } from "./queries/view-queries.js";
 import { handleMemberHistoryQuery } from "./queries/why-query.js";
@@ -28,6 +29,7 @@ export function createAgentComponents(
   const { addressMonitor, lbComponent, driver, hub, metrics, plan, onRpcListening, serf } = context;
   const rpc = new RpcServer(api, {
     authKey: plan.config.settings.rpcAuth,
+    isTrusted: createTrustMatcher(plan.config.settings.trustedNetworks),
     log: context.logs.forComponent("agent.ipc"),
     poolView: context.poolView,
     limits: { connections: plan.connections.rpc },

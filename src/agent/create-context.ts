@@ -32,6 +32,8 @@ import { type ListenAddresses, resolveAdvertisedAddress } from "./net/sockets/ad
 import { monotonicNow, SerfDriver } from "./net/sockets/driver.js";
 import { generateNonce } from "./net/sockets/nonce.js";
 import { openGossipSockets } from "./net/sockets/sockets.js";
+import { GossipSourceFilter } from "./net/trust/gossip-source-filter.js";
+import { findAddressRefusal } from "./net/trust/trusted-networks.js";
 import { buildSerfConfig } from "./preflight/startup-config.js";
 import { createBuiltinQueryHandler } from "./queries/builtin-queries.js";
 import { createIntrospectionServices } from "./queries/introspection.js";
@@ -244,7 +246,8 @@ function createLocalNode(
   const bound = { ip: plan.bind.ip, port: sockets.tcp.bound.port };
   const advertised = resolveAdvertisedAddress(plan.advertise, bound);
   if (isPublicIp(advertised.ip) && files.keyring?.isEnforced !== true) {
-    swimLog.warn({}, "Binding to public address without encryption!");
+    const refusal = findAddressRefusal(settings, advertised.ip);
+    swimLog.warn({}, refusal ?? "Binding to public address without encryption!");
   }
 
   // A program that embeds the agent relies on a change of tags taking effect during the call, and its
@@ -278,7 +281,14 @@ function createLocalNode(
     snapshotWrittenAt: snapshot?.writtenAt,
   });
   let keyringWrite: Promise<void> | undefined;
-  const serf = new Serf(config, {
+  const sourceFilter = new GossipSourceFilter(settings, {
+    log: swimLog,
+    now: monotonicNow,
+    getLocalAddress: () => serf.local.address,
+    listMembers: () => serf.members(),
+  });
+  const serf: Serf = new Serf(config, {
+    sourceFilter,
     random: { next: Math.random },
     logs: { serf: logs.forComponent("serf"), swim: swimLog },
     nonce: generateNonce,
@@ -291,7 +301,10 @@ function createLocalNode(
       else outputs.emit("unackedProbe");
     },
     onPushPull: (peer) => outputs.emit("contact", peer),
-    onMembersChanged,
+    onMembersChanged: () => {
+      sourceFilter.onMembersChanged();
+      onMembersChanged();
+    },
     saveKeyring: (keys, done) => {
       if (settings.keyringFile === "") return done();
       if (writesSynchronously)

@@ -167,7 +167,10 @@ export interface AgentOptions {
 
   /** Address for the RPC server, such as `127.0.0.1:7373`. Default: RPC is disabled. */
   readonly rpcAddr?: string | undefined;
-  /** Auth token that RPC clients must present. Default: none. */
+  /**
+   * Auth token that RPC clients must present. Without one, RPC accepts only private and trusted
+   * networks, and only root and the agent's user can manage keys.
+   */
   readonly rpcAuth?: string | undefined;
 
   /**
@@ -176,8 +179,9 @@ export interface AgentOptions {
    */
   readonly httpAddr?: readonly string[] | undefined;
   /**
-   * Token required for HTTP requests that modify state. If no token is set, these requests are
-   * allowed only on a Unix socket.
+   * Token required for HTTP requests that modify state, and for reads from other hosts except metrics
+   * and health checks. If no token is set, writes are allowed only on a Unix socket, and those reads
+   * are refused.
    */
   readonly httpToken?: string | undefined;
   /**
@@ -207,6 +211,11 @@ export interface AgentOptions {
    * networks.
    */
   readonly dnsAllow?: readonly string[] | undefined;
+  /**
+   * Public IP addresses and CIDR ranges from which to accept gossip without a key, and RPC without a
+   * token. Private networks are always accepted.
+   */
+  readonly trustedNetworks?: readonly string[] | undefined;
 
   /**
    * Function that is called with each log line, in the same format as `gossipd agent` but without

@@ -1,5 +1,6 @@
 import type { StructuredLogger } from "../base/log.js";
-import { seconds } from "../base/units.js";
+import type { TokenBucket } from "../base/time/token-bucket.js";
+import { type Bytes, seconds } from "../base/units.js";
 import type { PoolMemberView, RpcApi } from "./api.js";
 
 /** State and services shared by all sessions of an RPC server. */
@@ -10,6 +11,10 @@ export interface RpcServerContext {
   readonly limits: RpcLimits;
   /** Validates an auth token. Undefined if no authentication is required. */
   readonly verifyToken: ((text: string) => boolean) | undefined;
+  /** Whether a client at this address may connect if there is no token. */
+  readonly isTrusted: (ip: Bytes) => boolean;
+  /** Limits the warnings about clients at other addresses. */
+  readonly refusalWarnings: TokenBucket;
   readonly counters: RpcCounters;
   /** Stops the agent after a `leave`. Resolves when it has released its ports and files. */
   readonly shutDown: () => Promise<void>;

@@ -19,7 +19,7 @@ import { RpcSession } from "./session.js";
 const logBurst = 20;
 const logRefillInterval: Millis = 60_000;
 
-export interface RpcServerOptions extends Pick<RpcServerContext, "log" | "poolView"> {
+export interface RpcServerOptions extends Pick<RpcServerContext, "isTrusted" | "log" | "poolView"> {
   /**
    * Called when the member has left at a client's request. It must lead to {@link RpcServer.close},
    * which sends the response.
@@ -47,14 +47,24 @@ export class RpcServer {
   readonly #logBudget = new TokenBucket(1, logRefillInterval, logBurst);
 
   constructor(api: RpcApi, options: RpcServerOptions) {
-    const { authKey, log, onLeft, poolView } = options;
+    const { authKey, isTrusted, log, onLeft, poolView } = options;
     const limits = { ...rpcLimits, ...options.limits };
     const verifyToken = createTokenVerifier(authKey);
     const shutDown = (): Promise<void> => {
       onLeft();
       return this.#portReleased.promise;
     };
-    this.#host = { api, poolView, log, limits, verifyToken, shutDown, counters: this.counters };
+    this.#host = {
+      api,
+      poolView,
+      log,
+      limits,
+      verifyToken,
+      isTrusted,
+      refusalWarnings: new TokenBucket(1, logRefillInterval, 1),
+      shutDown,
+      counters: this.counters,
+    };
     // A client may half-close right after its request, as node-serf's `leave` does, and still
     // expect the response.
     this.#server = createServer({ allowHalfOpen: true, ...rpcSocketOptions });

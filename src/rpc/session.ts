@@ -1,8 +1,8 @@
 import type { Socket } from "node:net";
-import type { KeyReport } from "../base/cluster/key-report.js";
 import { getErrorMessage, InvariantError, OperatorError } from "../base/errors.js";
 import { tryParseJsonObject } from "../base/json/json-object.js";
-import type { MemberFilter } from "./api.js";
+import type { MemberFilter, RpcApi } from "./api.js";
+import { authorizeClientAddress, authorizeKeyCommand } from "./client-access.js";
 import type { RpcSequenceNumber } from "./codecs.js";
 import { FramingError, MsgpackStreamReader } from "./framing.js";
 import type { RpcServerContext } from "./host.js";
@@ -205,10 +205,15 @@ export class RpcSession {
     }
   }
 
-  #createHandlers({ api, poolView, verifyToken, shutDown }: RpcServerContext): CommandHandlers {
+  #createHandlers(host: RpcServerContext): CommandHandlers {
+    const { api, poolView, verifyToken, shutDown } = host;
     const subscriptions = this.#subscriptions;
     const openAfterResponse = (queue: RecordQueue) => ({ after: () => queue.open() });
-    const toKeyResult = (report: KeyReport) => ({ error: report.error, body: report });
+    const runKeyCommand = async (...args: Parameters<RpcApi["keys"]>) => {
+      await authorizeKeyCommand(this.#socket, host);
+      const report = await api.keys(...args);
+      return { error: report.error, body: report };
+    };
     const listMembers = async (filter?: MemberFilter) => {
       const view = filter?.ignorePool ? undefined : await poolView?.(this.#socket, filter);
       return { body: view ?? api.members(filter) };
@@ -217,6 +222,7 @@ export class RpcSession {
       handshake: async (version) => {
         if (version !== rpcVersion) throw new OperatorError(rpcErrorMessages.version);
         if (this.#handshakeDone) throw new OperatorError(rpcErrorMessages.handshakeRepeated);
+        authorizeClientAddress(this.#socket, host);
         this.#handshakeDone = true;
       },
       auth: async (token) => {
@@ -247,10 +253,10 @@ export class RpcSession {
       query: async (params, seq) => openAfterResponse(subscriptions.query(seq, params)),
       stop: async (seq) => subscriptions.stop(seq),
       respond: async ({ id, payload }) => subscriptions.respond(id, payload),
-      "install-key": async (key) => toKeyResult(await api.keys("install", key)),
-      "use-key": async (key) => toKeyResult(await api.keys("use", key)),
-      "remove-key": async (key) => toKeyResult(await api.keys("remove", key)),
-      "list-keys": async () => toKeyResult(await api.keys("list", "")),
+      "install-key": (key) => runKeyCommand("install", key),
+      "use-key": (key) => runKeyCommand("use", key),
+      "remove-key": (key) => runKeyCommand("remove", key),
+      "list-keys": () => runKeyCommand("list", ""),
     };
   }
 }

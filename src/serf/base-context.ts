@@ -19,7 +19,8 @@ import { defaultStateCodec, type SerfStateCodec } from "./state-codec.js";
 type KeyringSaver = (keys: readonly Bytes[], done: (error?: string) => void) => void;
 
 /** The environment of a Serf node, provided by the agent or the simulator. */
-export interface SerfHost extends Pick<SwimHost, "nonce" | "observe" | "onPushPull" | "random"> {
+export interface SerfHost
+  extends Pick<SwimHost, "nonce" | "observe" | "onPushPull" | "random" | "sourceFilter"> {
   /**
    * Loggers for the two layers, which Serf users know as the `serf` and `memberlist` components.
    */

@@ -88,5 +88,6 @@ function createSwimHost(
     meter,
     observe: host.observe,
     onPushPull: host.onPushPull,
+    sourceFilter: host.sourceFilter,
   };
 }

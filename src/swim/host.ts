@@ -60,6 +60,18 @@ export interface SwimHost {
    * node was actually found, which may differ from the address that it advertises.
    */
   readonly onPushPull?: ((peer: Address) => void) | undefined;
+  /** Without a filter, the node gossips with any address. */
+  readonly sourceFilter?: SourceFilter | undefined;
+}
+
+/** Decides which addresses the node gossips with. */
+export interface SourceFilter {
+  /** Whether to read a packet or an inbound stream from this source. */
+  admits(from: Address): boolean;
+  /** Returns why this node must not join through `target`, or undefined if it may. */
+  findJoinRefusal(target: Address): string | undefined;
+  /** Called when the filter of the node at `peer` has refused a stream from this node. */
+  onRefusedBy(peer: Address): void;
 }
 
 export type MembershipUpdateSource = "gossip" | "exchange" | "join";

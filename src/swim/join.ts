@@ -42,10 +42,13 @@ export function joinSequentially(
       done({ contacted: targets.length - failures.length, failures });
       return;
     }
-    startPushPull(ctx, time, address, true, (finishedAt, reason) => {
+    const finish = (finishedAt: Instant, reason: string | undefined): void => {
       if (reason !== undefined) failures.push({ address, reason });
       joinNext(finishedAt, index + 1);
-    });
+    };
+    const refusal = ctx.host.sourceFilter?.findJoinRefusal(address);
+    if (refusal === undefined) startPushPull(ctx, time, address, true, finish);
+    else finish(time, refusal);
   };
   joinNext(now, 0);
 }

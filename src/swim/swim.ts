@@ -150,6 +150,7 @@ export class Swim {
 
   /** Handles a UDP datagram. `datagram` is not retained after the call. */
   receivePacket(now: Instant, from: Address, datagram: Bytes): void {
+    if (this.#ctx.host.sourceFilter?.admits(from) === false) return;
     this.#dispatcher.receivePacket(now, from, datagram);
   }
 

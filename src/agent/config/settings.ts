@@ -164,6 +164,9 @@ const agentSettings = {
   encryptVerifyOutgoing: toggle({ default: true }).help(
     "Encrypt outgoing gossip if a key is set (default true). Can be disabled only together with encrypt_verify_incoming. Not available in Serf.",
   ),
+  trustedNetworks: addresses({ flag: "trusted-network CIDR" }).help(
+    "Public IP address or CIDR range to trust like a private network. Without an enforced encryption key, the agent accepts gossip only from private and trusted networks and from members. Without rpc_auth, it accepts RPC only from those networks and from its own host. Not available in Serf.",
+  ),
   remoteControl: token({
     flag: "remote-control LIST",
     default: "all",
@@ -253,13 +256,13 @@ const agentSettings = {
     "Address to bind the RPC listener to (default 127.0.0.1:7373).",
   ),
   rpcAuth: text({ secret: true }).help(
-    "Token that RPC clients must present to authenticate (default: no authentication).",
+    "Token that RPC clients must present to authenticate. Without it, RPC accepts the agent's own host and private and trusted networks, and only root and the agent's user can manage keys.",
   ),
   httpAddr: addresses({ flag: "http-addr ADDR" }).help(
     "Address of the HTTP API, as HOST:PORT, PORT or unix:/PATH. If only a port is specified, the API binds to 127.0.0.1. The API is disabled by default. Not available in Serf.",
   ),
   httpToken: token({ secret: true }).help(
-    "Bearer token required for HTTP requests that change state. If no token is set, these requests are accepted only over a Unix socket.",
+    "Token required for HTTP requests that change state, and for reads from other hosts, except for /metrics, /healthz and /readyz. If no token is set, writes are accepted only over a Unix socket, and those reads are refused.",
   ),
   httpHosts: addresses().help(
     "Additional hostnames that browsers may use to reach the HTTP server. The host's own names and names on the local network are always allowed.",

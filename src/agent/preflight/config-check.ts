@@ -31,11 +31,12 @@ import { parseSinkAddress } from "../metrics/metric-servers.js";
 import { parseJoinTarget, parseSeedCommand } from "../net/seeds/join-targets.js";
 import {
   parseHttpAddress,
-  resolveAdvertisedAddress,
   resolveAdvertiseFlag,
   resolveBindAddress,
   splitHostAndRequiredPort,
 } from "../net/sockets/addresses.js";
+import { createTrustMatcher } from "../net/trust/trusted-networks.js";
+import { checkGossipAddress } from "./access-checks.js";
 import { checkNodeName, checkProtocolVersion, getTimingProfile } from "./startup-config.js";
 
 export interface HintedConfigInputs extends ConfigInputs {
@@ -63,7 +64,8 @@ const checks: readonly SettingCheck[] = [
   createFieldCheck("logLevel", parseLogLevel),
   { fields: ["bind", "interface"], run: resolveBindAddress },
   createFieldCheck("advertise", resolveAdvertiseFlag),
-  { fields: ["bind", "interface", "advertise"], run: checkAdvertiseAddress },
+  createFieldCheck("trustedNetworks", createTrustMatcher),
+  { fields: ["bind", "interface", "advertise"], run: checkGossipAddress },
   { fields: ["encryptKey", "keyringFile"], run: loadKeyring },
   { fields: ["encryptVerifyIncoming", "encryptVerifyOutgoing"], run: checkEncryptionPolicy },
   { fields: ["profile"], run: getTimingProfile },
@@ -92,8 +94,8 @@ const checks: readonly SettingCheck[] = [
 
 /**
  * Runs all startup validations that do not require opening sockets or joining. The host names in
- * `bind` and `advertise` are resolved. Seed names are not, because they may not exist until the
- * agent needs them.
+ * `bind` and `advertise` are resolved. Seed names need not resolve, because they may not exist until
+ * the agent needs them.
  *
  * Returns deduplicated one-line errors, each with the source of the offending value. No errors
  * means that the agent would start with all configured features. A caller that checks the
@@ -121,7 +123,7 @@ export async function checkConfig(inputs: HintedConfigInputs, loadLb = loadAndCh
   const isIncomplete = errors.size > 0;
   for (const { fields, run } of checks) {
     // The input that could not be read may be what sets the address.
-    if (isIncomplete && run === checkAdvertiseAddress) continue;
+    if (isIncomplete && run === checkGossipAddress) continue;
     try {
       await run(config.settings, warn);
     } catch (error) {
@@ -170,11 +172,6 @@ function getSourceFile(source: ConfigSource | undefined): string | undefined {
 function getLbConfigFile({ origins, settings }: AgentConfig): string | undefined {
   if (settings.loadBalancer !== undefined) return getSourceFile(origins.loadBalancer);
   return existsSync(settings.lbFile) ? settings.lbFile : undefined;
-}
-
-async function checkAdvertiseAddress(settings: Settings): Promise<void> {
-  const { address } = await resolveBindAddress(settings);
-  resolveAdvertisedAddress(await resolveAdvertiseFlag(settings.advertise), address);
 }
 
 function encodeConfiguredTags({ protocol, tags, tagsFile }: Settings): Bytes {

@@ -27,6 +27,7 @@ import {
   type ConnectionLimits,
   computeConnectionLimits,
 } from "../net/sockets/connection-limits.js";
+import { checkConfiguredAddresses } from "../net/trust/trusted-networks.js";
 
 /** The resolved configuration that the agent needs before it opens any socket or file. */
 export interface AgentStartupConfig {
@@ -77,6 +78,7 @@ export async function resolveStartupConfig(
   // Validate `-encrypt` early. The keyring itself is loaded later.
   createKeyringFromKey(settings.encryptKey);
   checkEncryptionPolicy(settings);
+  checkConfiguredAddresses(settings, bind.ip, advertise.ip);
   const timing = getTimingProfile(settings);
   const warnings: string[] = [];
   // Serf silently ignores an invalid metrics address. For compatibility this is not fatal here

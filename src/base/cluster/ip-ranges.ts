@@ -14,11 +14,12 @@ export const isPrivateIp = createRangeMatcher(
   "10.0.0.0/8 172.16.0.0/12 192.168.0.0/16 100.64.0.0/10 fc00::/7",
 );
 /**
- * Matches the documentation and benchmarking ranges (RFC 5737, RFC 3849, RFC 2544), which are not
- * routed on the Internet.
+ * Matches the special-purpose ranges (RFC 6890, RFC 3879) that are not routed on the Internet, and that
+ * some platforms assign to hosts. The documentation ranges 198.51.100.0/24, 203.0.113.0/24 and
+ * 2001:db8::/32 are left out, so that examples and tests can use them as public addresses.
  */
 const isReserved = createRangeMatcher(
-  "192.0.2.0/24 198.51.100.0/24 203.0.113.0/24 198.18.0.0/15 2001:db8::/32",
+  "192.0.0.0/24 192.0.2.0/24 198.18.0.0/15 240.0.0.0/4 fec0::/10",
 );
 /** Whether the address is neither loopback nor link-local. */
 export const isRoutableIp = (ip: Bytes): boolean => !isLoopbackIp(ip) && !isLinkLocalIp(ip);
@@ -30,7 +31,7 @@ export const isUnicastIp = (ip: Bytes): boolean => !isNonUnicast(ip);
 
 /** Whether the address is routable on the Internet. */
 export function isPublicIp(ip: Bytes): boolean {
-  return isRoutableIp(ip) && !isPrivateIp(ip) && !isReserved(ip);
+  return !isPrivateIp(ip) && isRoutableIp(ip) && isUnicastIp(ip) && !isReserved(ip);
 }
 
 /** Whether the address is the wildcard `0.0.0.0` or `::`. */

@@ -9,6 +9,7 @@ import {
   settingDefinitions,
   toRedactedConfigValue,
 } from "../../agent/config/settings.js";
+import { listAccessNotes } from "../../agent/preflight/access-checks.js";
 import { checkConfig } from "../../agent/preflight/config-check.js";
 import { findHandlerProblems, formatHandlerWarning } from "../../agent/preflight/handler-checks.js";
 import { createUnknownSubcommandError, UsageError } from "../argv.js";
@@ -46,7 +47,8 @@ const checkCommand: CliCommand = {
     const { config, errorLines: errors, hasMistakes } = await checkConfig(inputs);
     const problems = await findHandlerProblems(config.handlers, terminal.env);
     const handlerWarnings = problems.map(formatHandlerWarning);
-    const lines = [...config.warnings, ...handlerWarnings, ...errors];
+    const notes = errors.length > 0 ? [] : listAccessNotes(config.settings);
+    const lines = [...notes, ...config.warnings, ...handlerWarnings, ...errors];
     for (const line of lines) terminal.out(`${escapeControlCharacters(line)}\n`);
     if (errors.length > 0) return 1;
     terminal.out(

@@ -300,6 +300,8 @@ async function checkKeys({
   const response = await agent.keys("list").catch(asOperatorErrorOrRethrow);
   if (response instanceof Error) return findings.skip(`cannot list keys: ${response.message}`);
   const { error, keys, messages, numErrors, numNodes, numResponses } = response;
+  // The agent has asked nobody, for example because this user may not list the keys.
+  if (error !== undefined && numNodes === 0) return findings.skip(`cannot list keys: ${error}`);
   const unenforced = [...messages.keys()].filter(
     (name) => messages.get(name) === encryptionNotEnforcedMessage,
   );

@@ -77,6 +77,15 @@ function checkSeedAddress(
   const { ip, port, reach: reachability } = target;
   const { address } = reachability;
   const subject = `seed at ${address}`;
+  if (target.isUntrusted === true) {
+    return findings.fail(`the agent at ${address} refuses gossip from this host's public address`, {
+      cause: "without an encryption key, an agent accepts only private and trusted networks",
+      remedy: [
+        "start all agents with the same keyring_file or GOSSIPD_ENCRYPT_KEY",
+        "or list the addresses of all members in trusted_networks on every agent",
+      ],
+    });
+  }
   switch (reachability.tcp) {
     case "answers":
       if (reachability.udp === "answers")

@@ -13,6 +13,7 @@ import { recordTraffic } from "../counters.js";
 import { isHoldAck } from "../extensions/watch-messages.js";
 import type { StreamId } from "../host.js";
 import type { OutgoingPushPull } from "../members/push-pull-codec.js";
+import { createSourceRefusal, isSourceRefusal } from "./source-refusal.js";
 
 /** The failure reason of a stream that the peer closed without a reply. */
 export const closedByPeerReason = "EOF";
@@ -184,7 +185,14 @@ export class StreamManager {
       this.#fail(now, stream, "unexpected data on a persistent connection");
       return;
     }
-    const { counters } = this.#ctx;
+    const { counters, host } = this.#ctx;
+    const isInbound = connection.done === undefined;
+    if (isInbound && host.sourceFilter?.admits(connection.peer) === false) {
+      counters.streamsRefused += 1;
+      this.#write(connection, createSourceRefusal(connection.peer));
+      this.#close(connection);
+      return;
+    }
     counters.streamBytesReceived += chunk.length;
     connection.connected = true;
     connection.receivedBytes += chunk.length;
@@ -198,8 +206,7 @@ export class StreamManager {
         connection.peer,
         error,
       );
-      if (connection.done === undefined && notifyPeer)
-        this.#write(connection, { kind: "error", error: errorText });
+      if (isInbound && notifyPeer) this.#write(connection, { kind: "error", error: errorText });
       this.#fail(now, stream, errorText);
       return;
     }
@@ -261,7 +268,7 @@ export class StreamManager {
     message: StreamMessage,
     listener: StreamListener,
   ): void {
-    const { counters, meter } = this.#ctx;
+    const { counters, host, meter } = this.#ctx;
     recordTraffic(counters.traffic.streamed.received[message.kind], connection.receivedBytes);
     if (message.kind === "push-pull")
       meter.sample("memberlist.size.remote", connection.receivedBytes);
@@ -269,6 +276,7 @@ export class StreamManager {
     if (connection.done !== undefined) {
       if (connection.hold === "requested" && isHoldAck(message)) connection.hold = "held";
       else this.#close(connection);
+      if (isSourceRefusal(message)) host.sourceFilter?.onRefusedBy(connection.peer);
       if (message.kind !== "error") connection.done(now, message);
       else connection.done(now, { kind: "failure", reason: `remote error: ${message.error}` });
       return;

@@ -39,6 +39,13 @@ export async function findClientProcess(
   return found.holder ?? found.candidates[0];
 }
 
+/** Returns the user who holds the other end of an accepted TCP connection, if /proc shows it. */
+export async function findClientUid(socket: Socket): Promise<number | undefined> {
+  const row = await findClientSocket(socket);
+  // The kernel lists a socket that its process has closed as root's.
+  return row?.inode === "0" ? undefined : row?.uid;
+}
+
 async function findClientSocket(socket: Socket): Promise<SocketTableRow | undefined> {
   const { localAddress = "", localPort, remoteAddress = "", remotePort } = socket;
   if (remotePort === undefined) return undefined;

@@ -43,7 +43,7 @@ async function waitForOutput(host: Host, command: string, text: string): Promise
 describe.skipIf(shouldSkip)("wrong advertised addresses", () => {
   test.for([
     [bridgeIp, "this host is on several networks"],
-    ["198.51.100.7", "does not belong to this host"],
+    ["192.0.2.7", "does not belong to this host"],
     [":32001", "depends on port forwarding"],
   ] as const)("doctor blames -advertise %s instead of a firewall", async ([address, cause]) => {
     const { first, second } = createHosts();

@@ -55,6 +55,7 @@ test.for(["agent.json", "keyring.json", "tags.json", "lb.json"] as const)(
     const { code, stdout } = await run("config", "check", "-bind=127.0.0.1", flag, path);
     expect(code).toBe(0);
     expect(stdout.trimEnd().split("\n")).toEqual([
+      ...(name === "keyring.json" ? [expect.stringMatching(/^Note: without rpc_auth/)] : []),
       expect.stringContaining(expectedWarning(directory, name)),
       "The agent would start, but part of the configuration is ignored or may not work as intended. See the warnings above.",
     ]);

@@ -1,4 +1,5 @@
 import { onTestFinished } from "vitest";
+import { createTrustMatcher } from "../../../src/agent/net/trust/trusted-networks.js";
 import type { StructuredLogger } from "../../../src/base/log.js";
 import type { RpcLimits } from "../../../src/rpc/host.js";
 import { RpcServer } from "../../../src/rpc/server.js";
@@ -44,6 +45,7 @@ export class TestRpcServer {
     };
     this.server = new RpcServer(this.api, {
       authKey: options.authKey ?? "",
+      isTrusted: createTrustMatcher([]),
       log,
       limits: { flushTimeout: 200, ...options.limits },
       onLeft: () => {

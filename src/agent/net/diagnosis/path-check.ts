@@ -3,7 +3,11 @@ import { getErrorMessage } from "../../../base/errors.js";
 import { lazyImport } from "../../../base/lazy-import.js";
 import type { LogFields, StructuredLogger } from "../../../base/log.js";
 import type { EventHistory, EventHistoryEntry, WallTime } from "../../../observe/event-history.js";
-import type { AddressDiagnosis, PathDiagnosis, SeedProbe } from "../../../observe/reachability.js";
+import type {
+  AddressDiagnosis,
+  LocalPathDiagnosis,
+  SeedProbe,
+} from "../../../observe/reachability.js";
 import type { Serf } from "../../../serf/serf.js";
 import type { Keyring } from "../../../wire/keyring.js";
 import type { AgentComponent } from "../../component.js";
@@ -32,7 +36,7 @@ const maxDiagnoses = 8;
 
 /** Probes network paths from the agent's point of view. */
 export interface PathProber {
-  probePeer(address: Address): Promise<Required<PathDiagnosis>>;
+  probePeer(address: Address): Promise<LocalPathDiagnosis>;
   probeSeeds(): Promise<readonly SeedProbe[]>;
 }
 
@@ -169,7 +173,7 @@ export function createAdvertiseAddressCheck(
 
 /** The results of probing the path to a member that does not ack over UDP. */
 export interface NetworkPathDiagnostics
-  extends Required<PathDiagnosis>,
+  extends LocalPathDiagnosis,
     Pick<ProbeStreak, "receivedUdp" | "hasRefuted"> {
   readonly member: string;
   /** Whether another member has acked over UDP meanwhile, and so reaches the advertised address. */

@@ -4,10 +4,11 @@ import { type Address, formatAddress, formatIp, unmapIpv4 } from "../../../base/
 import type { Bytes, Millis } from "../../../base/units.js";
 import {
   classifySocketError,
-  type PathDiagnosis,
+  type LocalPathDiagnosis,
   type PingOutcome,
   type Reachability,
 } from "../../../observe/reachability.js";
+import { isSourceRefusal } from "../../../swim/transport/source-refusal.js";
 import { openPacket, sealPacket } from "../../../wire/envelope.js";
 import { DecodeError, tryDecode } from "../../../wire/errors.js";
 import type { Keyring } from "../../../wire/keyring.js";
@@ -47,6 +48,8 @@ interface NetworkPathProbeResult {
    * Serf agents never do.
    */
   readonly seenAs: Bytes | undefined;
+  /** Whether the member replied that it does not trust this host's address. */
+  readonly isUntrusted: boolean;
 }
 
 /**
@@ -56,8 +59,11 @@ interface NetworkPathProbeResult {
 export async function probeNetworkPath(
   probe: ReachabilityProbeOptions,
 ): Promise<NetworkPathProbeResult> {
-  const [{ tcp, seenAs }, udp] = await Promise.all([pingOverTcp(probe), pingOverUdp(probe)]);
-  return { reach: { address: formatAddress(probe.address), tcp, udp }, seenAs };
+  const [{ tcp, seenAs, isUntrusted }, udp] = await Promise.all([
+    pingOverTcp(probe),
+    pingOverUdp(probe),
+  ]);
+  return { reach: { address: formatAddress(probe.address), tcp, udp }, seenAs, isUntrusted };
 }
 
 /** Probes a peer, and judges the agent's advertised address by the result. */
@@ -65,16 +71,17 @@ export async function diagnosePath(
   peer: Address,
   { advertised, bound }: LocalAddresses,
   keyring: Keyring | undefined,
-): Promise<Required<PathDiagnosis>> {
-  const [{ reach, seenAs }, source] = await Promise.all([
+): Promise<LocalPathDiagnosis> {
+  const [{ reach, seenAs, isUntrusted }, source] = await Promise.all([
     probeNetworkPath({ address: peer, keyring, timeout: reachabilityProbeTimeout }),
     systemRouteFinder.getSourceAddress(peer),
   ]);
   const network = { advertised, bound, subnets: getHostSubnets() };
-  return { reach, local: diagnoseAdvertisedAddress({ peer, seenAs, source }, network) };
+  const local = diagnoseAdvertisedAddress({ peer, seenAs, source }, network);
+  return { reach, local, ...(isUntrusted && { isUntrusted }) };
 }
 
-type TcpPingResult = Pick<Reachability, "tcp"> & Pick<NetworkPathProbeResult, "seenAs">;
+type TcpPingResult = Pick<Reachability, "tcp"> & Omit<NetworkPathProbeResult, "reach">;
 
 function pingOverTcp({
   address,
@@ -85,10 +92,11 @@ function pingOverTcp({
     const reader = new StreamReader({ keyring });
     const socket = connect({ host: formatIp(address.ip), port: address.port });
     let connected = false;
+    let isUntrusted = false;
     const finish = (tcp: PingOutcome, seenAs?: Bytes): void => {
       clearTimeout(timer);
       socket.destroy();
-      resolve({ tcp, seenAs });
+      resolve({ tcp, seenAs, isUntrusted });
     };
     const timer = setTimeout(() => finish(connected ? "mute" : "silent"), timeout);
     socket.once("connect", () => {
@@ -99,6 +107,7 @@ function pingOverTcp({
     socket.on("data", (chunk: Bytes) => {
       try {
         const message = reader.feed(chunk);
+        isUntrusted = message !== undefined && isSourceRefusal(message);
         if (message?.kind === "ack") finish("answers", parseAckAddress(message.payload));
         else if (message !== undefined) finish("mute");
       } catch (error) {

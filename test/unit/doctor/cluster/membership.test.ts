@@ -440,3 +440,10 @@ test("only warns if a member's list of keys is lost", async () => {
     `warn: some members did not report their keys: ${error}`,
   );
 });
+
+test("skips the key check if the agent refuses to list the keys for this user", async () => {
+  const error = "only root and the agent's user can manage keys";
+  const keys = { error, keys: new Map(), numNodes: 0, numResponses: 0 };
+  const findings = await runCheck({ encrypted: true, keys });
+  expect(findings.filter(({ check }) => check === "keys")).toMatchObject([{ result: "skipped" }]);
+});

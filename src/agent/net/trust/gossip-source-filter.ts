@@ -1,0 +1,110 @@
+import { type Address, formatAddress, formatIp } from "../../../base/cluster/address.js";
+import type { Member } from "../../../base/cluster/member.js";
+import type { StructuredLogger } from "../../../base/log.js";
+import { TokenBucket } from "../../../base/time/token-bucket.js";
+import { type Instant, minutes } from "../../../base/units.js";
+import type { SourceFilter } from "../../../swim/host.js";
+import {
+  createGossipTrustMatcher,
+  findAddressRefusal,
+  type IpMatcher,
+  type TrustSettings,
+} from "./trusted-networks.js";
+
+export interface GossipSourceFilterDeps {
+  readonly log: StructuredLogger;
+  readonly now: () => Instant;
+  readonly getLocalAddress: () => Address;
+  readonly listMembers: () => readonly Member[];
+}
+
+/** Allows a burst of five warnings, and then one every ten minutes. */
+const createWarningBudget = (): TokenBucket => new TokenBucket(1, minutes(10), 5);
+
+/**
+ * Admits gossip only from trusted networks and from members, unless a key is enforced. This is an
+ * extension of Serf.
+ *
+ * Problem. Without a key, any host that reaches the gossip port can join and receive a pool's traffic.
+ *
+ * Mechanism. Packets from other sources are dropped, and their streams get an error that names the
+ * remedy. A member at an untrusted address is admitted, because a seed or a trusted source has
+ * introduced it, and it would keep being suspected if its packets were dropped.
+ *
+ * How it can go wrong. A proxy can hide the source, the source of a packet can be forged, and a member
+ * that runs Serf or an earlier release introduces anyone.
+ *
+ * Listing `0.0.0.0/0` and `::/0` in `trusted_networks` disables the extension.
+ */
+export class GossipSourceFilter implements SourceFilter {
+  readonly #settings: TrustSettings;
+  readonly #deps: GossipSourceFilterDeps;
+  readonly #isTrusted: IpMatcher;
+  // Separate budgets keep a port scanner from suppressing the warnings about this agent's own joins.
+  readonly #inboundWarnings = createWarningBudget();
+  readonly #outboundWarnings = createWarningBudget();
+  /** The IP addresses of the members that have not left. Invalidated by every membership change. */
+  #memberIps: ReadonlySet<string> | undefined;
+
+  constructor(settings: TrustSettings, deps: GossipSourceFilterDeps) {
+    this.#settings = settings;
+    this.#deps = deps;
+    this.#isTrusted = createGossipTrustMatcher(settings);
+  }
+
+  onMembersChanged(): void {
+    this.#memberIps = undefined;
+  }
+
+  admits({ ip }: Address): boolean {
+    if (this.#isTrusted(ip)) return true;
+    const from = formatIp(ip);
+    if (this.#isMemberIp(from)) return true;
+    this.#warn(
+      this.#inboundWarnings,
+      { from },
+      "refused gossip from a public address; if that host belongs to the cluster, give every member the same encryption key, or add its address to trusted_networks",
+    );
+    return false;
+  }
+
+  /**
+   * Refuses a join between two untrusted addresses. It would succeed while the seed runs an earlier
+   * release, and the cluster would split only when that is upgraded too.
+   */
+  findJoinRefusal(target: Address): string | undefined {
+    if (this.#isTrusted(target.ip)) return undefined;
+    const refusal = findAddressRefusal(this.#settings, this.#deps.getLocalAddress().ip);
+    if (refusal === undefined) return undefined;
+    // Only the failures of the initial join are logged elsewhere.
+    this.#warn(
+      this.#outboundWarnings,
+      { address: formatAddress(target) },
+      "not joining a public address; give every member the same encryption key, or list the addresses of all members in trusted_networks",
+    );
+    return refusal;
+  }
+
+  onRefusedBy(peer: Address): void {
+    this.#warn(
+      this.#outboundWarnings,
+      { address: formatAddress(peer) },
+      "another agent refuses gossip from this host's public address; give every member the same encryption key, or add this host's address to that agent's trusted_networks",
+    );
+  }
+
+  /** A failed member may be across a partition, but the address of one that has left can be reassigned. */
+  #isMemberIp(ip: string): boolean {
+    this.#memberIps ??= new Set(
+      this.#deps
+        .listMembers()
+        .filter(({ status }) => status !== "left")
+        .map(({ address }) => formatIp(address.ip)),
+    );
+    return this.#memberIps.has(ip);
+  }
+
+  #warn(budget: TokenBucket, fields: Record<string, string>, message: string): void {
+    if (budget.tryConsume(this.#deps.now(), 1)) this.#deps.log.warn(fields, message);
+  }
+}

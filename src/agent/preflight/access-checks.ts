@@ -1,0 +1,77 @@
+import { formatIp, parseIp } from "../../base/cluster/address.js";
+import { isLoopbackIp, isUnspecifiedIp } from "../../base/cluster/ip-ranges.js";
+import { runIgnoringOperatorError } from "../../base/errors.js";
+import type { WarningCallback } from "../../base/json/ignored-json.js";
+import type { Settings } from "../config/settings.js";
+import {
+  findSourceAddressForSeeds,
+  type RouteFinder,
+  systemRouteFinder,
+} from "../net/advertise/source-address.js";
+import { parseSeedIp } from "../net/seeds/join-targets.js";
+import {
+  parseHttpAddress,
+  resolveAdvertisedAddress,
+  resolveAdvertiseFlag,
+  resolveBindAddress,
+} from "../net/sockets/addresses.js";
+import { getHostSubnets } from "../net/sockets/interfaces.js";
+import {
+  checkConfiguredAddresses,
+  createGossipTrustMatcher,
+  findAddressRefusal,
+} from "../net/trust/trusted-networks.js";
+
+/** A check must not connect to the seeds, so it assumes that the first one is reachable. */
+const passiveRouteFinder: RouteFinder = { ...systemRouteFinder, canConnect: async () => true };
+
+/**
+ * Checks that the agent has an address to advertise and may gossip on it. Throws `OperatorError` if the
+ * agent would not start, and warns if it would start but might not join.
+ */
+export async function checkGossipAddress(settings: Settings, warn: WarningCallback): Promise<void> {
+  const { address: bind } = await resolveBindAddress(settings);
+  const advertise = await resolveAdvertiseFlag(settings.advertise);
+  checkConfiguredAddresses(settings, bind.ip, advertise.ip);
+  const isTrusted = createGossipTrustMatcher(settings);
+  const seeds = [...settings.startJoin, ...settings.retryJoin];
+  // The route to the seeds decides the guess. Their names are looked up only if that can matter.
+  const isGuessed = advertise.ip === undefined && isUnspecifiedIp(bind.ip);
+  const mayGuessUntrusted = isGuessed && getHostSubnets().some(({ ip }) => !isTrusted(ip));
+  const source = mayGuessUntrusted
+    ? await findSourceAddressForSeeds(seeds, passiveRouteFinder)
+    : undefined;
+  const ip = source ?? resolveAdvertisedAddress(advertise, bind).ip;
+  const refusal = findAddressRefusal(settings, ip);
+  const untrustedSeed = seeds.map(parseSeedIp).find((seed) => seed && !isTrusted(seed));
+  if (refusal !== undefined) {
+    warn(`Warning: ${refusal}`);
+  } else if (untrustedSeed !== undefined) {
+    warn(
+      `Warning: the seed ${formatIp(untrustedSeed)} is a public address, and may refuse this agent; give every member the same encryption key, or list the addresses of all members in trusted_networks`,
+    );
+  }
+}
+
+/** Returns the limits on other hosts and users that follow from the settings. They are not mistakes. */
+export function listAccessNotes(settings: Settings): readonly string[] {
+  const notes: string[] = [];
+  for (const address of settings.httpAddr.filter(isReachableFromOtherHosts)) {
+    notes.push(
+      settings.httpToken === ""
+        ? `Note: other hosts can read only /metrics, /healthz and /readyz at http_addr ${address}; set http_token if they need the status page or the API`
+        : `Note: other hosts must send http_token to read the status page or the API at http_addr ${address}`,
+    );
+  }
+  // Only a keyring file keeps a new key, so only its users rotate keys.
+  if (settings.keyringFile !== "" && settings.rpcAuth === "")
+    notes.push("Note: without rpc_auth, only root and the agent's user can run gossipd keys");
+  return notes;
+}
+
+function isReachableFromOtherHosts(httpAddr: string): boolean {
+  const address = runIgnoringOperatorError(() => parseHttpAddress(httpAddr));
+  if (address?.kind !== "tcp") return false;
+  const ip = parseIp(address.host);
+  return ip === undefined ? address.host !== "localhost" : !isLoopbackIp(ip);
+}

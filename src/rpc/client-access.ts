@@ -1,0 +1,39 @@
+// What a client may do if the agent has no `rpc_auth`. With a token, the token alone decides.
+import type { Socket } from "node:net";
+import { formatIp } from "../base/cluster/address.js";
+import { OperatorError } from "../base/errors.js";
+import { lazyImport } from "../base/lazy-import.js";
+import { isLocalClient, parseClientIp } from "../system/network/local-client.js";
+import type { RpcServerContext } from "./host.js";
+
+/** Throws `OperatorError` unless the client is on a trusted network or on this host. */
+export function authorizeClientAddress(socket: Socket, host: RpcServerContext): void {
+  if (host.verifyToken !== undefined) return;
+  const ip = parseClientIp(socket);
+  if (ip === undefined) throw new OperatorError("the connection has been closed");
+  if (host.isTrusted(ip) || isLocalClient(socket)) return;
+  const from = formatIp(ip);
+  const remedy = "set rpc_auth on the agent, or add that address to its trusted_networks";
+  if (host.refusalWarnings.tryConsume(performance.now(), 1))
+    host.log.warn({ from }, `refused RPC from a public address; ${remedy}`);
+  throw new OperatorError(`refused RPC from the public address ${from}; ${remedy}`);
+}
+
+/**
+ * Throws `OperatorError` unless the client is root or the agent's user, who could also read the keys
+ * from the agent's files. The user of a client on another host is not known.
+ */
+export async function authorizeKeyCommand(socket: Socket, host: RpcServerContext): Promise<void> {
+  if (host.verifyToken !== undefined || (await isAgentUserOrRoot(socket))) return;
+  throw new OperatorError(
+    "only root and the agent's user can manage keys; run the command with sudo on the agent's host, or set rpc_auth on the agent",
+  );
+}
+
+async function isAgentUserOrRoot(socket: Socket): Promise<boolean> {
+  // Only Linux shows who owns the other end of a TCP connection.
+  if (process.platform !== "linux") return isLocalClient(socket);
+  const { findClientUid } = await lazyImport(() => import("../system/network/client-process.js"));
+  const uid = await findClientUid(socket);
+  return uid !== undefined && (uid === 0 || uid === process.geteuid?.());
+}

@@ -1,0 +1,21 @@
+import { expect, test } from "vitest";
+import { listAccessNotes } from "../../../../src/agent/preflight/access-checks.js";
+
+const defaults = {
+  httpAddr: [],
+  httpToken: "",
+  keyringFile: "",
+  rpcAuth: "",
+};
+
+test.for([
+  { changes: {}, note: undefined },
+  { changes: { httpAddr: ["7380", "localhost:1", "[::1]:2", "unix:/run/a"] }, note: undefined },
+  { changes: { httpAddr: ["0.0.0.0:7380"] }, note: "set http_token" },
+  { changes: { httpAddr: ["web1:7380"], httpToken: "t" }, note: "must send http_token" },
+  { changes: { keyringFile: "keys.json" }, note: "only root and the agent's user" },
+  { changes: { keyringFile: "keys.json", rpcAuth: "t" }, note: undefined },
+])("notes $note for $changes", ({ changes, note }) => {
+  const expected = note === undefined ? [] : [expect.stringContaining(note)];
+  expect(listAccessNotes({ ...defaults, ...changes })).toEqual(expected);
+});
