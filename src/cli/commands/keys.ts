@@ -37,7 +37,7 @@ export const keysCommand: CliCommand = {
   name: "keys",
   usage: "[options]",
   description:
-    "Lists or changes the encryption keys on all members. To rotate a key, add the new key with -install, make it the primary key with -use, and then remove the old key with -remove. Each step is safe to repeat. The exit code is 1 if any member reports an error or does not respond.",
+    "Lists or changes the encryption keys on all members. To rotate a key, add the new key with -install, make it the primary key with -use, and then remove the old key with -remove. Each step is safe to repeat. The exit code is 1 if any member reports an error or does not respond. Unless the agent has rpc_auth, run the command on its host, as root or as its user.",
   examples: {
     "List the installed keys": "keys -list",
     "Install a new key on all members": 'keys -install "$NEW_KEY"',
