@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 /** One thing that a program can rely on, such as `["Flags of gossipd drain", "-no-wait"]`. */
 export type Fact = readonly [subject: string, entry: string];
 
-export const snapshotFile = new URL("../fixtures/baseline/surface.txt", import.meta.url);
+const snapshotFile = new URL("../fixtures/baseline/surface.txt", import.meta.url);
 
 const indent = "    ";
 const lineWidth = 100;
