@@ -204,7 +204,7 @@ export class DrainCoordinator {
     const { waitForShutdownDrain } = await this.#acknowledgement;
     const { serf } = this.#context;
     return await waitForShutdownDrain(
-      { node: serf.local.name, target: "out", timeout, closeTimeout },
+      { node: serf.local.name, target: "out", timeout, closeTimeout, isStopping: true },
       {
         memberCount: serf.members().filter(({ status }) => status === "alive").length,
         now: monotonicNow,

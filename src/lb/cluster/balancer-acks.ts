@@ -1,4 +1,5 @@
 import { balancerTagName, listBalancerNames } from "../../base/cluster/member.js";
+import { handlerBalancerName } from "../../base/cluster/pool-handlers.js";
 import { formatRefusal } from "../../base/cluster/remote-control.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { DrainRequest } from "../host.js";
@@ -39,6 +40,8 @@ export interface DrainWait extends Omit<DrainRequest, "deadline"> {
   readonly timeout: Millis;
   /** Additional time for the balancers to close those connections and confirm it. */
   readonly closeTimeout: Millis;
+  /** Whether the node is shutting down, so that any wait uses up its grace period. */
+  readonly isStopping?: boolean;
 }
 
 /** The cluster operations that `waitForBalancerDrainAcks` needs. */
@@ -141,7 +144,7 @@ export class BalancerAckTracker {
  * Balancers that fail or leave during the wait are dropped, and balancers that join are included.
  */
 export async function waitForBalancerDrainAcks(
-  { node, target, timeout, closeTimeout }: DrainWait,
+  { node, target, timeout, closeTimeout, isStopping = false }: DrainWait,
   cluster: BalancerDrainAckDeps,
   onChange: (state: readonly BalancerDrainAck[]) => void = () => {},
 ): Promise<readonly BalancerDrainAck[]> {
@@ -166,7 +169,8 @@ export async function waitForBalancerDrainAcks(
     members = (await cluster.balancers()).filter(({ tags }) => listBalancerNames(tags).length > 0);
     tracker.retain(members.map(({ name }) => name));
     const pending = listPending();
-    const isClosing = target === "out" && pending.every(willCloseConnections);
+    const isFutile = isStopping && pending.every(hasLeftRequestsOpen);
+    const isClosing = target === "out" && pending.every(willCloseConnections) && !isFutile;
     const remaining = deadline + (isClosing ? closeTimeout : 0) - queriedAt;
     if (pending.length === 0 || remaining <= 0) return reportChanges();
     const awaited = listMembers(pending);
@@ -262,6 +266,14 @@ export function selectBalancers(
 
 function willCloseConnections({ hasDeadline, state }: BalancerDrainAck): boolean {
   return state === "draining" && hasDeadline !== undefined;
+}
+
+/**
+ * A handler pool closes only idle clients. With open requests, all that follows its deadline is the
+ * warning that names what is still connected.
+ */
+function hasLeftRequestsOpen({ balancer, inUse, warning }: BalancerDrainAck): boolean {
+  return balancer === handlerBalancerName && inUse > 0 && warning !== undefined;
 }
 
 function listMembers(acks: readonly BalancerDrainAck[]): readonly string[] {

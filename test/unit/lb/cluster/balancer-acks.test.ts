@@ -23,10 +23,11 @@ interface Scenario {
   /** Returns a member's response to `lb-order`, or undefined if the query is lost. */
   readonly order?: (payload: string, now: Instant) => string | undefined;
   readonly wanted?: DrainTargetState;
+  readonly isStopping?: boolean;
 }
 
 /** Runs the scenario to completion in virtual time. Each response takes 50 ms. */
-async function runScenario({ members, respond, order, wanted = "out" }: Scenario) {
+async function runScenario({ members, respond, order, wanted = "out", isStopping }: Scenario) {
   let now: Instant = 1_000;
   const queryTimes: Instant[] = [];
   const updates: string[] = [];
@@ -55,11 +56,17 @@ async function runScenario({ members, respond, order, wanted = "out" }: Scenario
       }
     },
   };
-  const wait = { node: "web1", target: wanted, timeout: 10_000, closeTimeout: 3_000 };
+  const wait = { node: "web1", target: wanted, timeout: 10_000, closeTimeout: 3_000, isStopping };
   const acks = await waitForBalancerDrainAcks(wait, cluster, (state) =>
     updates.push(state.map(formatAck).join(" ")),
   );
-  return { took: now - 1_000, asked: queryTimes, news: updates, answers: acks.map(formatAck) };
+  return {
+    took: now - 1_000,
+    asked: queryTimes,
+    news: updates,
+    answers: acks.map(formatAck),
+    warnings: acks.map(({ warning }) => warning),
+  };
 }
 
 const formatAck = ({ balancer, done, inUse, member, state }: BalancerDrainAck): string =>
@@ -70,7 +77,7 @@ const singleBalancer = () => ({ lb1: "edge" });
 describe("waitForBalancerDrainAcks: draining", () => {
   test("returns immediately when there are no balancers", async () => {
     const result = await runScenario({ members: () => ({}), respond: () => undefined });
-    expect(result).toEqual({ took: 0, asked: [], news: [], answers: [] });
+    expect(result).toEqual({ took: 0, asked: [], news: [], answers: [], warnings: [] });
   });
 
   test("polls with backoff until the in-flight requests have finished", async () => {
@@ -193,6 +200,33 @@ describe("waitForBalancerDrainAcks: deadlines", () => {
         order: () => "edge: drain deadline set",
       });
       expect(answers).toEqual([`edge@lb1:${answer}`]);
+    },
+  );
+
+  test.for([
+    { balancer: "handlers", isStopping: true, inUse: 1, endsAt: 10_000 },
+    { balancer: "handlers", isStopping: true, inUse: 0, endsAt: 13_000 },
+    { balancer: "handlers", isStopping: false, inUse: 1, endsAt: 13_000 },
+    { balancer: "edge", isStopping: true, inUse: 1, endsAt: 13_000 },
+  ])(
+    "waits until $endsAt ms for $balancer with $inUse requests, and gets its warning (stopping: $isStopping)",
+    async ({ balancer, endsAt, inUse, isStopping }) => {
+      const warning = "prometheus (PID 812) is still connected";
+      const { took, warnings } = await runScenario({
+        isStopping,
+        members: () => ({ lb1: balancer }),
+        respond: (_, now) =>
+          lineWith("draining", {
+            balancer,
+            inUse,
+            hasDeadline: true,
+            ...(now > 10_100 && { warning }),
+          }),
+        order: () => "drain deadline set",
+      });
+      expect(took).toBeGreaterThanOrEqual(endsAt);
+      expect(took).toBeLessThan(endsAt + 500);
+      expect(warnings).toEqual([warning]);
     },
   );
 });
