@@ -9,11 +9,12 @@ import type { ApplicationStop } from "../../supervise/supervisor.js";
  * How the drain before a stop ended.
  *
  * - `confirmed`: every balancer reported that no request can reach the member.
+ * - `assumed`: as `confirmed`, but a balancer cannot see its proxy, and has only waited a fixed time.
  * - `timed-out`: requests were open at the deadline.
  * - `unconfirmed`: a balancer may still have sent requests, or was not asked.
  * - `no-balancer`: the agent knew of no balancer.
  */
-export type DrainOutcome = "confirmed" | "timed-out" | "unconfirmed" | "no-balancer";
+export type DrainOutcome = "confirmed" | "assumed" | "timed-out" | "unconfirmed" | "no-balancer";
 
 /**
  * Summarizes the balancers' final responses. `hasAbsentBalancer` is true if a balancer's agent is not
@@ -26,6 +27,7 @@ export function judgeDrain(
   if (acks.some(hadOpenRequests)) return "timed-out";
   if (hasAbsentBalancer) return "unconfirmed";
   if (acks.some(({ done, warning }) => !done || warning !== undefined)) return "unconfirmed";
+  if (acks.some(({ assumed }) => assumed)) return "assumed";
   return acks.length > 0 ? "confirmed" : "no-balancer";
 }
 

@@ -92,6 +92,8 @@ export interface ProxyObservation {
    * with the same servers and different layouts send a client to different servers.
    */
   readonly hashLayout?: string;
+  /** True if the agent has seen nothing of the proxy, so that its drains end after a fixed wait. */
+  readonly isUnseen?: boolean;
   /** Number of workers from earlier configurations that are still finishing their connections. */
   readonly oldWorkers: number;
 }

@@ -74,6 +74,7 @@ function isSameLiveState(a: ProxyObservation, b: ProxyObservation): boolean {
     a.error === b.error &&
     a.process === b.process &&
     a.awaiting === b.awaiting &&
+    a.isUnseen === b.isUnseen &&
     a.oldWorkers === b.oldWorkers &&
     JSON.stringify(a.reloadFallbacks) === JSON.stringify(b.reloadFallbacks) &&
     isSameServerList(a.servers, b.servers)

@@ -307,6 +307,8 @@ export const drainResponseSchema = json.object({
   missing: json.onlyTrue.orUndefined,
   /** True if the balancer is paused, and therefore applies no change. */
   paused: json.onlyTrue.orUndefined,
+  /** True if the state is `out` only because a fixed wait has passed, as the proxy cannot be seen. */
+  assumed: json.onlyTrue.orUndefined,
 });
 
 /** Returns the verdicts of the members that have no entry in the table of their pool. */

@@ -92,7 +92,13 @@ export function createGenericProxyDriver(
       const { servers: draining, oldWorkers } = await drains.observe();
       const servers = [...(version === "" ? [] : loaded), ...draining];
       if (wasDraining && drains.servers.length === 0) stateStore.write(removedKey, []);
-      const observation = { process: version, servers, oldWorkers, error: undefined };
+      const observation = {
+        process: version,
+        servers,
+        oldWorkers,
+        error: undefined,
+        ...(drains.isProxyUnseen && { isUnseen: true }),
+      };
       if (confirm === undefined || version === "") return observation;
       const confirmError = await runCommand(confirm, reloadTimeout).catch(asOperatorErrorOrRethrow);
       if (confirmError === undefined) return observation;

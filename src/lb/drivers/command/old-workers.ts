@@ -156,6 +156,11 @@ export class GenericOldWorkers {
     return [...this.#removed.keys()];
   }
 
+  /** See {@link ProxyObservation.isUnseen}. */
+  get isProxyUnseen(): boolean {
+    return this.#visibility.isUnseen;
+  }
+
   /** Call this before anything that may reload the proxy. Changes may overlap. */
   startChange(): ChangeStart {
     return { at: this.#now(), pids: listPids() };

@@ -13,7 +13,7 @@ export class ProxyVisibility {
   readonly #log: StructuredLogger;
   readonly #fields: { readonly balancer: string; readonly remedy: string };
   readonly #isProxy: ProcessFilter | undefined;
-  #state: "unknown" | "seen" | "reported" = "unknown";
+  #state: "unknown" | "searching" | "seen" | "reported" = "unknown";
 
   /** Without `isProxy`, only the names of known proxies are recognised. */
   constructor(
@@ -26,6 +26,11 @@ export class ProxyVisibility {
     this.#isProxy = isProxy;
   }
 
+  /** Whether drains have been ending after a fixed wait, without any sign of the proxy. */
+  get isUnseen(): boolean {
+    return this.#state === "searching" || this.#state === "reported";
+  }
+
   /** Records that a proxy's worker, or a connection to a removed server, has been seen. */
   recordEvidence(): void {
     this.#state = "seen";
@@ -33,9 +38,10 @@ export class ProxyVisibility {
 
   async recordDrainEnd(): Promise<void> {
     if (this.#state !== "unknown") return;
+    this.#state = "searching";
     // An idle proxy that is updated through its API shows neither a new worker nor a connection.
     if (await this.#hasLocalProxy()) this.recordEvidence();
-    if (this.#state !== "unknown") return;
+    if (!this.isUnseen) return;
     this.#state = "reported";
     this.#log.info(
       this.#fields,

@@ -206,6 +206,7 @@ export class HandlerPoolProxy {
       servers: [...listed.values()].concat(servers),
       oldWorkers,
       error: undefined,
+      ...(this.#oldWorkers.isProxyUnseen && { isUnseen: true }),
     };
   }
 

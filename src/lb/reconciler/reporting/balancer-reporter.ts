@@ -278,6 +278,7 @@ export class BalancerReporter {
       text: fileText,
       reported: observer.observed?.servers,
       proxy: observer.drainTracker.snapshot(),
+      isProxyUnseen: observer.observed?.isUnseen === true,
       isApplied: this.#ctx.state.isApplied(this.#ctx.desired),
       isFileStuck:
         this.#ctx.state.isIn("validating", "stalled") || this.#loop.result?.kind === "failed",

@@ -36,6 +36,8 @@ export interface VerdictInputs {
   readonly reported: readonly LiveServer[] | undefined;
   /** Undefined if the state of the proxy is unknown. */
   readonly proxy: ProxySnapshot | undefined;
+  /** Whether drains end after a fixed wait, because the agent cannot see the proxy. */
+  readonly isProxyUnseen: boolean;
   readonly isApplied: boolean;
   /** Whether the file is being validated, its disk is stalled, or the last reconciliation failed. */
   readonly isFileStuck: boolean;

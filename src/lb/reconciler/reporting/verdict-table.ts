@@ -81,6 +81,7 @@ export class VerdictTable {
     const { verdict = absent, reason = null } = own[0]?.judgement ?? {};
     const removedFrom = own.filter(({ isRemoved }) => isRemoved).map(({ pool }) => pool);
     const isDraining = removedFrom.length > 0 && (state === "serving" || state === "draining");
+    const isAssumed = state === "out" && own.length > 0 && this.#inputs.isProxyUnseen;
     const closed = deadlines.countClosed(node);
     const warning = deadlines.getWarning(node, state);
     const emptied = this.#inputs.effective.pools
@@ -97,6 +98,7 @@ export class VerdictTable {
       verdict,
       ...(reason !== null && { reason }),
       ...(warning !== undefined && { warning }),
+      ...(isAssumed && { assumed: true }),
     };
   }
 

@@ -14,6 +14,13 @@ test.for([
   ["no balancer", [], false, "no-balancer"],
   ["confirmations", [out, out], false, "confirmed"],
   ["a confirmation for the last server", [{ ...out, emptied: ["web"] }], false, "confirmed"],
+  ["a confirmation after a fixed wait", [out, { ...out, assumed: true }], false, "assumed"],
+  [
+    "a fixed wait beside a silent balancer",
+    [{ ...out, assumed: true }, silent],
+    false,
+    "unconfirmed",
+  ],
   ["open requests", [out, busy], false, "timed-out"],
   ["requests that the balancer closed", [{ ...out, closed: 1 }], false, "timed-out"],
   ["open requests beside other problems", [silent, busy], true, "timed-out"],
@@ -29,6 +36,7 @@ test.for([
 
 test.for([
   ["confirmed", "exited", true, "info"],
+  ["assumed", "exited", true, "info"],
   ["no-balancer", "exited", true, "info"],
   ["timed-out", "exited", true, "warn"],
   ["unconfirmed", "exited", true, "warn"],

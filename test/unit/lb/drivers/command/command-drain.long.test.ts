@@ -255,6 +255,7 @@ describe.runIf(process.platform === "linux")("a proxy that the agent cannot see"
       clock.now += 60_000;
       expect((await driver.observe()).servers).toEqual([]);
       expect(log.lines).toMatchObject([notice]);
+      expect((await driver.observe()).isUnseen).toBe(true);
     }
   });
 
@@ -293,8 +294,9 @@ describe.runIf(process.platform === "linux")("a proxy that the agent cannot see"
     await once(local.stdout, "data");
     await addAndRemove(createServerEntry("web1"));
     clock.now = 60_000;
-    await driver.observe();
+    const { isUnseen = false } = await driver.observe();
     expect(log.lines).toMatchObject(row.reported);
+    expect(isUnseen).toBe(row.reported.length > 0);
   });
 });
 

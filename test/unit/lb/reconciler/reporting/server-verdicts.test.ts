@@ -99,6 +99,24 @@ describe("the drain status", () => {
     expect(balancer.drainStatus("web2").hasDeadline).toBe(true);
   });
 
+  test.for([true, undefined])(
+    "marks only a finished drain as assumed if the proxy is unseen (%s)",
+    async (isUnseen) => {
+      const harness = await createSyncedBalancer(["web1", "web2"]);
+      const { balancer, host, proxy } = harness;
+      const observeNow = proxy.observeNow.bind(proxy);
+      proxy.observeNow = () => ({ ...observeNow(), isUnseen });
+      harness.setMember("web2", draining);
+      await host.advance(3_000);
+      const responses = ["web1", "web2", "db1"].map((node) => balancer.drainStatus(node));
+      expect(responses.map(({ assumed, state }) => [state, assumed])).toEqual([
+        ["serving", undefined],
+        ["out", isUnseen],
+        ["out", undefined],
+      ]);
+    },
+  );
+
   test("does not report a member with weight 0 as missing", async () => {
     const harness = await createSyncedBalancer(["web1", "web2"]);
     harness.setMember("web2", { tag: ["weight", "0"] });
