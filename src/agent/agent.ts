@@ -1,4 +1,5 @@
 import { hostname } from "node:os";
+import { setTimeout as sleep } from "node:timers/promises";
 import { type Degradation, degradedTagName } from "../base/cluster/degraded.js";
 import { isDrainingOrInMaintenance, stateTagName } from "../base/cluster/member.js";
 import { type Millis, seconds } from "../base/units.js";
@@ -6,7 +7,7 @@ import type { RpcApi } from "../rpc/api.js";
 import type { LeaveKind } from "../serf/snapshot/snapshot-recorder.js";
 import { resolvesWithin } from "../system/timers.js";
 import { createRpcApi } from "./api/rpc-api.js";
-import type { AgentComponent } from "./component.js";
+import type { AgentComponent, DrainedStop } from "./component.js";
 import { createAgentComponents } from "./component-list.js";
 import { DrainCoordinator } from "./components/drain.js";
 import { logStopReport } from "./components/stop-report.js";
@@ -25,6 +26,12 @@ import { closeGossipSockets, openGossipSockets } from "./net/sockets/sockets.js"
  * unresponsive seed can block the join for much longer, but a distant one needs two round trips.
  */
 const joinGrace: Millis = seconds(2);
+
+/** Time for gossiping the user events that an application sends after its member has left. */
+const eventGrace: Millis = seconds(1);
+
+const overdueRemedy =
+  "if the server has not begun to stop, make its wrapper pass the signal on, or set -stop-main-only=false";
 
 /**
  * Manages the lifecycle of the local cluster member. The methods must be called in this order:
@@ -173,14 +180,15 @@ export class Agent {
 
   /**
    * Leaves the cluster gracefully: drains the member from the balancers, stops the supervised
-   * application and broadcasts the leave. Concurrent calls share one leave.
+   * application and broadcasts the leave. The broadcast does not wait for a slow application, but the
+   * result does. Concurrent calls share one leave.
    *
    * Resolves with true when the leave has been broadcast or the agent has stopped, and with false
    * if the broadcast takes longer than `timeout`. Without a timeout, it also waits until the snapshot
    * has the leave. The agent keeps serving clients until {@link stop}.
    */
   async leave(timeout?: Millis, kind: LeaveKind = "permanent"): Promise<boolean> {
-    this.#readyToLeave ??= this.#drainAndStopApp();
+    this.#readyToLeave ??= this.#drainAndStopApp(kind);
     await this.#readyToLeave;
     this.#leaveBroadcast ??= this.#broadcastLeave(kind);
     if (timeout !== undefined) return await resolvesWithin(timeout, this.#leaveBroadcast);
@@ -212,14 +220,22 @@ export class Agent {
     this.#notifyLeave();
   }
 
-  async #drainAndStopApp(): Promise<void> {
+  async #drainAndStopApp(kind: LeaveKind): Promise<void> {
     const startedAt = monotonicNow();
     await this.#drainOnce();
-    await this.#stopApp(monotonicNow() - startedAt);
+    await this.#stopApp({
+      elapsed: monotonicNow() - startedAt,
+      waitForReloads: () => this.#waitForReloads(),
+      abortReloads: () => this.#abortReloads(),
+      onOverdue: () => this.#leaveBeforeAppExit(kind),
+    });
+    // A leave that is yet to be broadcast gives the application's last events that time itself.
+    const hasLeftEarly = this.#leaveBroadcast !== undefined && !this.#isStopping;
+    if (hasLeftEarly && this.context.serf.stats().eventQueue > 0) await sleep(eventGrace);
   }
 
-  async #stopApp(drainTime: Millis | undefined): Promise<void> {
-    const stop = await this.context.app?.stop(drainTime, () => this.#waitForReloads());
+  async #stopApp(drained: DrainedStop | undefined): Promise<void> {
+    const stop = await this.context.app?.stop(drained);
     if (stop === undefined || this.#isAppEndLogged) return;
     this.#isAppEndLogged = true;
     logStopReport(this.context.log, this.#drain.outcome, stop);
@@ -229,6 +245,22 @@ export class Agent {
   async #waitForReloads(): Promise<void> {
     const { hub, lbComponent } = this.context;
     await Promise.all([hub.waitForReloads(), lbComponent.stop()]);
+  }
+
+  async #abortReloads(): Promise<void> {
+    const { hub } = this.context;
+    hub.abortReloads();
+    await hub.waitForReloads();
+  }
+
+  /** The container may be killed before the application exits, and the member would then count as failed. */
+  #leaveBeforeAppExit(kind: LeaveKind): void {
+    if (this.#leaveBroadcast !== undefined) return;
+    this.context.log.info(
+      { remedy: overdueRemedy },
+      "application is still stopping; leaving the cluster meanwhile",
+    );
+    this.#leaveBroadcast = this.#broadcastLeave(kind);
   }
 
   #notifyLeave(): void {

@@ -43,6 +43,21 @@ interface SupervisedAppHost {
   onExit(): void;
 }
 
+/** What the agent does for an application that stops after a drain. */
+export interface DrainedStop {
+  /** The time since the member started draining. */
+  readonly elapsed: Millis;
+  /**
+   * Briefly delays the stop signal. The application may be HAProxy, which ignores a signal while it
+   * reloads, and would then accept requests until it is killed.
+   */
+  waitForReloads(): Promise<void>;
+  /** Terminates the scripts that have outlasted that wait, and resolves when they have exited. */
+  abortReloads(): Promise<void>;
+  /** Called if the member must leave although the application is still stopping. */
+  onOverdue(): void;
+}
+
 /** The application that `gossipd run` starts and stops together with the agent. */
 export interface SupervisedApp {
   /** Starts the application. Called once the agent is running. */
@@ -51,15 +66,14 @@ export interface SupervisedApp {
   signal(signal: NodeJS.Signals): void;
   /**
    * Stops the application and resolves with how it ended, or with undefined if it was never started.
-   * `elapsed` is the time since the member started draining, or undefined if it did not drain.
-   * After a drain, `waitForReloads` briefly delays the stop signal. The application may be HAProxy,
-   * which ignores a signal while it reloads, and would then accept requests until it is killed.
-   * Idempotent.
+   * `drained` is undefined if the member did not drain. Idempotent.
    */
-  stop(
-    elapsed: Millis | undefined,
-    waitForReloads: () => Promise<void>,
-  ): Promise<ApplicationStop | undefined>;
+  stop(drained: DrainedStop | undefined): Promise<ApplicationStop | undefined>;
+  /**
+   * Records that a signal has asked for the stop. Unless the settings say otherwise, the application
+   * gets the first such signal, and only its sender kills the application.
+   */
+  recordStopRequest(signal: NodeJS.Signals): void;
   /** Kills the application immediately. */
   kill(): void;
   /** Whether the application has been sent its stop signal and has not exited yet. */
@@ -69,6 +83,7 @@ export interface SupervisedApp {
   readonly status: number | undefined;
   /**
    * The signal that stops both the agent and the application, in addition to SIGTERM and SIGINT.
+   * Unless it is configured, it depends on the program that the main process is running.
    */
   readonly stopSignal: NodeJS.Signals;
 }

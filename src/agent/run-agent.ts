@@ -93,7 +93,6 @@ class AgentRunner implements SignalTarget {
   output: AgentStatusPrinter;
   agent: Agent | undefined;
   app: SupervisedApp | undefined;
-  stopSignal: NodeJS.Signals | undefined;
   hasBegunStart = false;
   isExiting = false;
   readonly #inputs: HintedConfigInputs;
@@ -105,11 +104,17 @@ class AgentRunner implements SignalTarget {
   /** Whether start-up, including the initial join, has succeeded. */
   #isUp = false;
   #syslog: SyslogWriter | undefined;
+  /** Unlike {@link app}, this is set before the application starts. */
+  #configuredApp: SupervisedApp | undefined;
 
   constructor(inputs: HintedConfigInputs, terminal: AgentTerminal) {
     this.#inputs = inputs;
     this.#terminal = terminal;
     this.output = createTextStatusPrinter(terminal);
+  }
+
+  get stopSignal(): NodeJS.Signals | undefined {
+    return this.#configuredApp?.stopSignal;
   }
 
   /** Starts the agent, waits for the outcome, stops the agent, and resolves with the exit code. */
@@ -140,8 +145,8 @@ class AgentRunner implements SignalTarget {
     const logs = this.output.createLogRouter(config.settings.logLevel);
     if (createApp !== undefined && isQuiet(config.settings))
       this.output = omitProgress(this.output);
-    const app = createApp?.(config.settings);
-    this.stopSignal = app?.stopSignal;
+    const app = createApp?.(config);
+    this.#configuredApp = app;
     if (this.stopSignal === "SIGUSR1" && (await wasDebuggerOpenedBySignal()))
       this.signals.handleSignal("SIGTERM");
     if (config.settings.enableSyslog) await this.#openSyslog(config.settings, logs);

@@ -49,7 +49,7 @@ export class SignalHandler implements SignalReceiver {
   #interruptedAt = Number.NEGATIVE_INFINITY;
   /**
    * Whether a signal has started a graceful leave. A second signal then forces an immediate
-   * shutdown.
+   * shutdown, except for SIGTERM under `gossipd run`.
    */
   #isLeaveSignalled = false;
   #stoppedBy: AgentSignal | undefined;
@@ -71,11 +71,11 @@ export class SignalHandler implements SignalReceiver {
 
   /**
    * Forwards one of {@link forwardedSignals} to the application, and ignores any other. The
-   * configured stop signal is handled like SIGTERM instead.
+   * application's stop signal is handled like SIGTERM instead.
    */
   forwardSignal(signal: NodeJS.Signals): void {
     if (signal === this.#target.stopSignal) {
-      if (signal !== "SIGHUP") this.handleSignal("SIGTERM");
+      if (signal !== "SIGHUP") this.handleSignal("SIGTERM", signal);
       return;
     }
     if (this.#target.app === undefined || !forwardedSignals.includes(signal)) return;
@@ -90,11 +90,15 @@ export class SignalHandler implements SignalReceiver {
     this.#target.output.metrics(this.#target.agent?.context.metrics.dump() ?? "");
   }
 
-  handleSignal(signal: AgentSignal): void {
+  /** `received` differs from `signal` if the application's stop signal is handled like SIGTERM. */
+  handleSignal(signal: AgentSignal, received: NodeJS.Signals = signal): void {
     if (signal === "SIGINT" && this.#isDuplicateSigint()) return;
     this.#target.output.status("info", `Caught signal: ${signalNames[signal]}`);
     const canDefer = this.#target.hasBegunStart && this.#stoppedBy === undefined;
-    if (signal !== "SIGHUP") this.#stoppedBy ??= signal;
+    if (signal !== "SIGHUP") {
+      this.#stoppedBy ??= signal;
+      this.#target.app?.recordStopRequest(received);
+    }
     if (this.#target.agent !== undefined) this.applySignal(this.#target.agent, signal);
     else if (signal === "SIGHUP") this.#isReloadPending = true;
     else if (!canDefer) this.#target.finish("failed");
@@ -105,6 +109,9 @@ export class SignalHandler implements SignalReceiver {
     // Startup may still be in progress. Stop buffering the log so that the shutdown is visible.
     agent.context.logs.open();
     const action = getSignalAction(signal, agent.context.liveSettings.settings);
+    const isStopping = this.#target.isExiting || this.#isLeaveSignalled;
+    // Overlapping stops repeat SIGTERM. To force a stop, a supervisor has SIGKILL, and a person has Ctrl-C.
+    if (signal === "SIGTERM" && isStopping && this.#target.app !== undefined) return;
     if (action === "reload") void this.#target.reload(agent);
     // A signal during shutdown forces an immediate exit.
     else if (this.#target.isExiting) exitAfterFlush(1);
@@ -125,7 +132,7 @@ export class SignalHandler implements SignalReceiver {
 
   /**
    * Warns if a forwarded signal probably caused the application's exit, because the drain was then
-   * skipped. The nginx and HAProxy images, for example, use a STOPSIGNAL that the agent only forwards.
+   * skipped. That happens with an image's STOPSIGNAL if the main process is not a server that we know.
    */
   warnOfSkippedDrain(): void {
     const forwarded = this.#lastForwarded;

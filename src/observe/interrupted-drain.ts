@@ -8,9 +8,9 @@ export const interruptedDrainCause = "was draining, so its grace period may have
 
 /** The 5 s are for confirming the drain and leaving the cluster. */
 const requiredGracePeriod =
-  "grace period (Docker's stop_grace_period, systemd's TimeoutStopSec) to the drain timeout plus the stop timeout plus 5s";
+  "grace period (Docker's stop_grace_period, systemd's TimeoutStopSec) to the drain timeout plus the application's shutdown plus 5s";
 
-/** A longer grace period alone does not save a request that outlasts the drain and the stop timeout. */
+/** A longer grace period alone saves a request that outlasts the drain only if the application finishes it. */
 export const interruptedDrainRemedy = `raise its ${requiredGracePeriod}; for a long request, raise its -drain-timeout first`;
 
 /** The same advice for the member's own log. A longer drain alone would get its agent killed. */

@@ -4,12 +4,13 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { isatty } from "node:tty";
 import { createDeferred } from "../base/deferred.js";
 import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
-import { type Millis, maxTimerDelay, seconds } from "../base/units.js";
+import { type Instant, type Millis, maxTimerDelay, seconds } from "../base/units.js";
 import { getPathKind, listExecutableCandidates } from "../system/paths.js";
 import {
   type Environment,
   findSignalRecipients,
   ignoresSignal,
+  listGroupMembers,
   signalGroup,
   signalProcess,
   toSignalStatus,
@@ -20,12 +21,14 @@ import {
   type ProcessEntry,
   readProcessEntrySync,
 } from "../system/processes/processes.js";
+import { withApplicationOomScore } from "./oom-score.js";
 import {
   type ApplicationLaunchSpec,
   shouldRunInForeground,
   spawnInBackground,
   spawnInForeground,
 } from "./spawn-application.js";
+import { inspectMainProcess, isServerBypassed, type MainProcess } from "./stop-delivery.js";
 import type { Watchdog } from "./watchdog.js";
 
 /** How the application exited, or why it could not be started. */
@@ -38,6 +41,14 @@ export type ApplicationExit =
 
 /** The application interface that the supervisor depends on. */
 export type SupervisedApplication = Pick<ApplicationProcess, keyof ApplicationProcess>;
+
+/** The stop signal as it was sent. */
+interface SentStop {
+  readonly signal: NodeJS.Signals;
+  readonly isMainOnly: boolean;
+  readonly main: MainProcess;
+  readonly at: Instant;
+}
 
 /** Grace period for processes that remain in the group after the application has exited. */
 const orphanGrace: Millis = seconds(2);
@@ -83,15 +94,16 @@ export class ApplicationProcess {
    */
   readonly orphaned = this.#orphaned.promise;
   /**
-   * Resolves if the stop signal, sent to the main process only, has killed a wrapper instead of
-   * reaching the server. See {@link isServerBypassed}.
+   * Resolves if the stop signal, sent to the main process only, has killed it before it stopped its
+   * children. See {@link isServerBypassed}.
    */
   readonly bypassed = this.#bypassed.promise;
   /** Resolves when the application and all processes in its group have exited. Never rejects. */
   readonly ended = this.#ended.promise;
   readonly #watchdog: Watchdog;
   readonly #isForeground: boolean;
-  readonly #stopsMainOnly: boolean;
+  readonly #stopsMainOnly: boolean | undefined;
+  readonly #mayKill: () => boolean;
   readonly #hasTerminal = [0, 1, 2].some((fd) => isatty(fd));
   #killTimer: NodeJS.Timeout | undefined;
   /**
@@ -101,13 +113,15 @@ export class ApplicationProcess {
   #group: number | undefined;
   #isStopping = false;
   #hasMainExited = false;
-  #sentStop: { readonly signal: NodeJS.Signals; readonly isMainOnly: boolean } | undefined;
+  #sentStop: SentStop | undefined;
   #killedAt = Number.POSITIVE_INFINITY;
 
-  constructor(launch: ApplicationLaunchSpec, watchdog: Watchdog) {
+  /** `mayKill` is asked when a grace period ends. */
+  constructor(launch: ApplicationLaunchSpec, watchdog: Watchdog, mayKill = (): boolean => true) {
+    this.#mayKill = mayKill;
     this.#watchdog = watchdog;
     this.#isForeground = shouldRunInForeground(launch);
-    this.#stopsMainOnly = launch.stopsMainOnly ?? false;
+    this.#stopsMainOnly = launch.stopsMainOnly;
     this.#start(launch);
   }
 
@@ -144,7 +158,7 @@ export class ApplicationProcess {
 
   /**
    * Sends a signal to the process group or the main process, then SIGKILL to any process in the
-   * group that remains after `grace`.
+   * group that remains after `grace`, if that is still permitted.
    */
   stop(signal: NodeJS.Signals, grace: Millis): void {
     if (this.#isStopping) return;
@@ -154,12 +168,17 @@ export class ApplicationProcess {
       // their jobs.
       const effectiveSignal =
         this.#isForeground && ignoresSignal(group, signal) ? "SIGHUP" : signal;
-      const isMainOnly = this.#stopsMainOnly && !this.#hasMainExited;
-      this.#sentStop = { signal: effectiveSignal, isMainOnly };
+      // As under Docker, a main process with a handler stops its children. One without it cannot.
+      const main = inspectMainProcess(group, effectiveSignal);
+      const isMainOnly = !this.#hasMainExited && (this.#stopsMainOnly ?? main.hasHandler);
+      this.#sentStop = { signal: effectiveSignal, isMainOnly, main, at: performance.now() };
       (isMainOnly ? signalProcess : signalGroup)(group, effectiveSignal);
       // A stopped process does not handle the signal until it is continued.
       signalGroup(group, "SIGCONT");
-      this.#killTimer = setTimeout(() => this.kill(), Math.min(grace, maxTimerDelay));
+      const onTimeout = (): void => {
+        if (this.#mayKill()) this.kill();
+      };
+      this.#killTimer = setTimeout(onTimeout, Math.min(grace, maxTimerDelay));
     });
   }
 
@@ -207,9 +226,11 @@ export class ApplicationProcess {
       this.#finish(describeSpawnFailure(program, environment, error));
     let child: ChildProcess;
     try {
-      child = this.#isForeground
-        ? spawnInForeground({ ...launch, environment: env }, (group) => this.#onSpawned(group))
-        : spawnInBackground({ ...launch, environment: env });
+      child = withApplicationOomScore(() =>
+        this.#isForeground
+          ? spawnInForeground({ ...launch, environment: env }, (group) => this.#onSpawned(group))
+          : spawnInBackground({ ...launch, environment: env }),
+      );
     } catch (error) {
       // `spawn` throws synchronously on errors such as a NUL in an argument or a command line that
       // is too long.
@@ -221,8 +242,9 @@ export class ApplicationProcess {
       return;
     }
     child.on("error", () => {});
-    child.once("close", (status, signal) =>
-      this.#terminateOrphans(this.#classifyExit(status, signal)),
+    child.once(
+      "close",
+      (status, signal) => void this.#terminateOrphans(this.#classifyExit(status, signal)),
     );
     if (!this.#isForeground) this.#onSpawned(child.pid);
   }
@@ -243,31 +265,39 @@ export class ApplicationProcess {
    * Terminates processes left in the group, because orphaned workers may hold ports that a restart
    * needs.
    */
-  #terminateOrphans(exit: ApplicationExit): void {
+  async #terminateOrphans(exit: ApplicationExit): Promise<void> {
     this.#hasMainExited = true;
-    if (this.#isGroupAlive()) {
+    const [group, stop] = [this.#group, this.#sentStop];
+    const elapsed = performance.now() - (stop?.at ?? 0);
+    const hasOrphans = group !== undefined && signalGroup(group, 0);
+    if (hasOrphans) {
       this.#orphaned.resolve();
-      if (this.#sentStop?.isMainOnly) void this.#terminateRemainder(exit, this.#sentStop.signal);
       this.stop("SIGTERM", orphanGrace);
     }
-    const poll = (): void => {
-      // A zombie that is never reaped stays in the group forever, so stop waiting some time after
-      // SIGKILL.
-      const isTimedOut = performance.now() - this.#killedAt > orphanGrace;
-      if (this.#isGroupAlive() && !isTimedOut) setTimeout(poll, groupPollInterval);
-      else this.#finish(exit);
-    };
-    poll();
+    if (stop !== undefined) {
+      // The processes are listed first, because workers without a handler die with the signal.
+      const remaining = (hasOrphans && (await listGroupMembers(group))) || [];
+      const isFatal = stop.isMainOnly && this.#wasKilledBy(exit, stop.signal);
+      if (isFatal && isServerBypassed({ ...stop, elapsed, remaining })) this.#bypassed.resolve();
+      if (hasOrphans) terminateRemainder(group, stop, remaining);
+    }
+    if (hasOrphans) await this.#waitForGroup(group);
+    this.#finish(exit);
   }
 
-  /** Sends SIGTERM to the processes that have not been signalled, once the main process has exited. */
-  async #terminateRemainder(exit: ApplicationExit, stopSignal: NodeJS.Signals): Promise<void> {
-    if (this.#wasKilledBy(exit, stopSignal)) {
-      // The processes are listed first, because workers without a handler die with the signal.
-      const remaining = (await listProcesses()).filter(({ pgid }) => pgid === this.#group);
-      if (isServerBypassed(stopSignal, remaining)) this.#bypassed.resolve();
+  /** Zombies do not count, because they stay in the group forever if there is no init process. */
+  async #waitForGroup(group: number): Promise<void> {
+    let member: ProcessEntry | undefined;
+    // A process in uninterruptible sleep can outlast SIGKILL for any length of time.
+    while (signalGroup(group, 0) && performance.now() - this.#killedAt <= orphanGrace) {
+      // Listing all processes is expensive, so one member is watched for as long as it lasts.
+      if (member === undefined || readProcessEntrySync(member.pid)?.pgid !== group) {
+        const members = await listGroupMembers(group);
+        if (members?.length === 0) return;
+        member = members?.[0];
+      }
+      await new Promise((resolve) => setTimeout(resolve, groupPollInterval));
     }
-    if (this.#group !== undefined) signalGroup(this.#group, "SIGTERM");
   }
 
   /**
@@ -279,10 +309,6 @@ export class ApplicationProcess {
     return this.#isForeground && exit.status === toSignalStatus(signal);
   }
 
-  #isGroupAlive(): boolean {
-    return this.#group !== undefined && signalGroup(this.#group, 0);
-  }
-
   #finish(exit: ApplicationExit): void {
     clearTimeout(this.#killTimer);
     this.#group = undefined;
@@ -291,18 +317,18 @@ export class ApplicationProcess {
   }
 }
 
-/**
- * Whether SIGTERM for the `remaining` processes is worse than the stop that the killed main process
- * did not forward. A server then gets the wrong signal, or its workers are signalled behind its back.
- * Processes without a parent among them get only the signal that they expect.
- *
- * `npm start` is such a main process. It runs the server below a shell, and npm 9.6.7 to 10.2 forwards
- * no signal at all.
- */
-function isServerBypassed(stopSignal: NodeJS.Signals, remaining: readonly ProcessEntry[]): boolean {
-  if (stopSignal !== "SIGTERM") return remaining.length > 0;
-  const pids = new Set(remaining.map(({ pid }) => pid));
-  return remaining.some(({ ppid }) => pids.has(ppid));
+/** Sends SIGTERM to the processes that have outlived the main process, and that the stop signal has missed. */
+function terminateRemainder(
+  group: number,
+  { isMainOnly, signal }: SentStop,
+  remaining: readonly ProcessEntry[],
+): void {
+  if (isMainOnly) {
+    signalGroup(group, "SIGTERM");
+    return;
+  }
+  // The background jobs of a script ignore SIGINT and SIGQUIT.
+  for (const { pid } of remaining) if (ignoresSignal(pid, signal)) signalProcess(pid, "SIGTERM");
 }
 
 /**

@@ -21,8 +21,11 @@ export interface ApplicationLaunchSpec {
   readonly environment: Environment;
   /** The descriptors from socket activation, which start at 3. */
   readonly sockets?: readonly number[];
-  /** Whether the stop signal goes to the main process instead of the whole group. */
-  readonly stopsMainOnly?: boolean;
+  /**
+   * Whether the stop signal goes to the main process instead of the whole group. By default, it does
+   * if the main process handles it.
+   */
+  readonly stopsMainOnly?: boolean | undefined;
 }
 
 /**

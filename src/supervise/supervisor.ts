@@ -18,6 +18,8 @@ export interface SupervisorDeps extends Omit<ReadinessMonitorDeps, "onResult"> {
   readonly log: StructuredLogger;
   now(): Instant;
   start(): SupervisedApplication;
+  /** Whether the application is killed at its stop timeout. This can change during the stop. */
+  mayKill(): boolean;
   /** Called when the application's readiness changes. It is initially unready. */
   onReadinessChange(readiness: AppReadiness): void;
   /** Called when the application has exited or was stopped, and will not be restarted. */
@@ -38,8 +40,8 @@ export interface SupervisorConfig extends ReadinessConfig {
  *
  * - `exited`: it exited after the stop signal.
  * - `killed`: it was still running at the stop timeout.
- * - `bypassed`: the stop signal killed a wrapper, so the server did not stop its own workers.
- * - `aborted`: it was killed before the stop timeout, for example on a second signal.
+ * - `bypassed`: the stop signal killed the main process before it had stopped its children.
+ * - `aborted`: it was killed before the stop timeout, for example on a second SIGINT.
  * - `not-running`: it had exited before the stop signal was due.
  */
 type StopOutcome = "exited" | "killed" | "bypassed" | "aborted" | "not-running";
@@ -71,6 +73,12 @@ export const initialSupervisorState: Supervisor["state"] = {
  */
 const minReadyUptime: Millis = seconds(1);
 
+/** An application that has not become ready in this time probably has the wrong check. */
+const neverReadyWarningDelay: Millis = seconds(30);
+
+const neverReadyRemedy =
+  "unless the application is still starting or on standby, correct the readiness check's port, path or command";
+
 const stopTimeoutRemedy =
   "for a slow shutdown, raise -stop-timeout and the container's grace period; if the application did not start to shut down, check that it handles the -stop-signal";
 
@@ -93,6 +101,8 @@ export class Supervisor {
   /** The latest check failure. It is kept so that the same failure is logged only once. */
   #lastFailure: CheckFailure;
   #startCount = 0;
+  /** When to warn that the application has never been ready. Cleared once it has been, and by the warning. */
+  #warnUnreadyAt: Instant | undefined;
   /** Whether the main process has exited while its workers are still being terminated. */
   #isOrphaned = false;
   /** Set when the stop starts. The first problem that occurs decides the outcome. */
@@ -160,6 +170,7 @@ export class Supervisor {
     this.#application = application;
     this.#isOrphaned = false;
     this.#startedAt = this.#host.now();
+    if (this.#startCount === 1) this.#warnUnreadyAt = this.#startedAt + neverReadyWarningDelay;
     void application.started.then(() => this.#onStarted(application));
     void application.orphaned.then(() => this.#onOrphaned(application));
     void application.bypassed.then(() => this.#onBypassed());
@@ -198,6 +209,7 @@ export class Supervisor {
   }
 
   #onStopTimeout(timeout: Millis): void {
+    if (!this.#host.mayKill()) return;
     this.#recordStopProblem("killed");
     this.#host.log.warn(
       { timeoutMs: Math.round(timeout), remedy: stopTimeoutRemedy },
@@ -209,7 +221,7 @@ export class Supervisor {
     this.#recordStopProblem("bypassed");
     this.#host.log.warn(
       { remedy: bypassRemedy },
-      "stop signal killed the main process before it stopped its children; sending SIGTERM to all of them",
+      "stop signal killed the main process before it stopped its children; sending SIGTERM to those that remain",
     );
   }
 
@@ -241,7 +253,16 @@ export class Supervisor {
     else if (isDown && failure?.message !== this.#lastFailure?.message)
       this.#host.log.info(describeFailure(failure), "application is not ready yet");
     this.#lastFailure = failure;
+    if (readiness === "ready") this.#warnUnreadyAt = undefined;
+    else this.#warnIfNeverReady(failure);
     this.#setReadiness(readiness);
+  }
+
+  #warnIfNeverReady(failure: CheckFailure): void {
+    if (this.#warnUnreadyAt === undefined || this.#host.now() < this.#warnUnreadyAt) return;
+    this.#warnUnreadyAt = undefined;
+    const { reason, remedy = neverReadyRemedy } = describeFailure(failure);
+    this.#host.log.warn({ reason, remedy }, "application has never been ready");
   }
 
   #logTransition(readiness: AppReadiness, failure: CheckFailure): void {

@@ -3,45 +3,55 @@ import { createDeferred } from "../../base/deferred.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { ApplicationProcess } from "../../supervise/application.js";
 import { parseReadinessChecks } from "../../supervise/checks.js";
+import { findImageStopSignal } from "../../supervise/image-stop-signal.js";
 import type { AppReadiness } from "../../supervise/readiness-monitor.js";
 import { parseRestartPolicy, parseStopSignal } from "../../supervise/restart-policy.js";
 import { runReadinessChecks } from "../../supervise/run-checks.js";
 import { resolveSocketActivation } from "../../supervise/socket-activation.js";
 import { initialSupervisorState, Supervisor } from "../../supervise/supervisor.js";
 import { Watchdog } from "../../supervise/watchdog.js";
+import { isInTerminalForeground } from "../../system/processes/processes.js";
 import { resolvesWithin, scheduleTimeout } from "../../system/timers.js";
 import { getWorkingDirectory } from "../../system/working-directory.js";
-import type { SupervisedApp } from "../component.js";
+import type { DrainedStop, SupervisedApp } from "../component.js";
+import type { MergedSettings } from "../config/merge.js";
 import type { Settings } from "../config/settings.js";
 import { monotonicNow } from "../net/sockets/driver.js";
 
 /** Creates the supervised application. Throws `OperatorError` if the settings are invalid. */
-export type SupervisedAppFactory = (settings: Settings) => SupervisedApp;
+export type SupervisedAppFactory = (config: MergedSettings) => SupervisedApp;
 
 /**
- * Total time for draining and stopping the application. It leaves time for the leave broadcast,
- * about 2 s, before Docker sends SIGKILL after 10 s.
+ * Time after which a member leaves, even if its application is still stopping. The leave takes about
+ * 2 s, and Docker sends SIGKILL after 10 s by default. It comes no earlier, because a leave handler may
+ * take away what the application needs for its clean-up.
  */
 const shutdownBudget: Millis = seconds(7);
 
-/**
- * Minimum time that the application gets to stop, regardless of how long the drain took. After a long
- * drain, Docker may then cut the leave short, which costs less than the application's unsaved data.
- */
-const minStopTimeout: Millis = seconds(3);
+/** Minimum time that the application gets to stop before the leave, however long the drain took. */
+const minLeaveDelay: Millis = seconds(3);
+
+/** Applies only if no signal has asked for the stop, so that nothing else would end a hung application. */
+const defaultStopTimeout: Millis = seconds(30);
+
+/** A script that ignores SIGTERM is killed after a second. */
+const maxAbortWait: Millis = 1_500;
 
 /** A reload takes a fraction of this, and a slow script must not use up the container's grace period. */
 const maxReloadWait: Millis = seconds(2);
 
 /** Returns an application that runs `program` with `args` for the lifetime of the agent. */
 export function createSupervisedApp(
-  settings: Settings,
+  { origins, settings }: MergedSettings,
   program: string,
   args: readonly string[],
 ): SupervisedApp {
   const checks = parseReadinessChecks(settings);
   const restart = parseRestartPolicy(settings.restart);
-  const stopSignal = parseStopSignal(settings.stopSignal);
+  const configuredSignal =
+    origins.stopSignal.kind === "default" ? undefined : parseStopSignal(settings.stopSignal);
+  const stopsMainOnly = origins.stopMainOnly.kind === "default" ? undefined : settings.stopMainOnly;
+  const hasStopTimeout = settings.stopTimeout > 0;
   const {
     checkInterval: interval,
     checkTimeout: timeout,
@@ -52,23 +62,46 @@ export function createSupervisedApp(
   const hasChecks = checks.length > 0;
   const config = { restart, hasChecks, interval, timeout, rise, fall, failsOpen };
   let supervisor: Supervisor | undefined;
+  let requestedSignal: NodeJS.Signals | undefined;
+  let imageSignal: NodeJS.Signals | undefined;
   const exited = createDeferred();
   const kill = (): void => supervisor?.kill();
+  const mayKill = (): boolean => hasStopTimeout || requestedSignal === undefined;
+  // SIGTERM is never replaced with a server's graceful signal, on which one stream would keep its port closed.
+  const selectSignal = (): NodeJS.Signals => configuredSignal ?? requestedSignal ?? "SIGTERM";
+
+  /** The last result remains while the application waits for its restart. */
+  function refreshImageSignal(): void {
+    const pid = supervisor?.state.pid;
+    if (pid) imageSignal = findImageStopSignal(pid);
+  }
 
   /** Resolves with the time since the start of the drain. */
-  async function delayStop(elapsed: Millis, waitForReloads: () => Promise<void>): Promise<Millis> {
-    const drainStartedAt = monotonicNow() - elapsed;
-    const delay = settings.stopDelay - elapsed;
+  async function delayStop(drained: DrainedStop): Promise<Millis> {
+    const drainStartedAt = monotonicNow() - drained.elapsed;
+    const delay = settings.stopDelay - drained.elapsed;
     if (delay > 0) await resolvesWithin(delay, exited.promise);
     const reloadWait = computeReloadWait(settings, monotonicNow() - drainStartedAt);
-    await resolvesWithin(reloadWait, Promise.race([waitForReloads(), exited.promise]));
+    await resolvesWithin(reloadWait, Promise.race([drained.waitForReloads(), exited.promise]));
+    // A late reload would revive a proxy that is stopping gracefully, which none does on SIGTERM.
+    if (selectSignal() !== "SIGTERM") await resolvesWithin(maxAbortWait, drained.abortReloads());
     return monotonicNow() - drainStartedAt;
   }
 
   return {
-    stopSignal,
     kill,
     signal: (signal) => supervisor?.signal(signal),
+
+    recordStopRequest(signal) {
+      // Ctrl-C in a pipeline is no image's STOPSIGNAL, and a shell would not pass it on to its server.
+      const isCtrlC = signal === "SIGINT" && isInTerminalForeground();
+      requestedSignal ??= isCtrlC ? "SIGTERM" : signal;
+    },
+
+    get stopSignal() {
+      refreshImageSignal();
+      return configuredSignal ?? imageSignal ?? "SIGTERM";
+    },
 
     get status() {
       return supervisor?.status;
@@ -91,7 +124,7 @@ export function createSupervisedApp(
     start({ onExit, environment, isOutOfService, log, setState }) {
       const watchdog = new Watchdog();
       const activation = resolveSocketActivation(environment, process, log);
-      const launch = { program, args, ...activation, stopsMainOnly: settings.stopMainOnly };
+      const launch = { program, args, ...activation, stopsMainOnly };
       // Kill the application however the agent exits, including on an uncaught exception.
       process.once("exit", kill);
       let hasBeenReady = false;
@@ -99,10 +132,12 @@ export function createSupervisedApp(
         log,
         now: monotonicNow,
         after: scheduleTimeout,
-        start: () => new ApplicationProcess(launch, watchdog),
+        start: () => new ApplicationProcess(launch, watchdog, mayKill),
+        mayKill,
         check: () => runReadinessChecks(checks, timeout, environment),
         isOutOfService,
         onReadinessChange: (readiness) => {
+          refreshImageSignal();
           hasBeenReady ||= readiness === "ready";
           const state = readiness === "ready" ? "ready" : "starting";
           setState(state, toDegradation(readiness, hasBeenReady));
@@ -117,10 +152,14 @@ export function createSupervisedApp(
       supervisor.start();
     },
 
-    async stop(elapsed, waitForReloads) {
+    async stop(drained) {
       if (supervisor === undefined) return undefined;
-      const spent = elapsed === undefined ? 0 : await delayStop(elapsed, waitForReloads);
-      supervisor.stop(stopSignal, computeShutdownGracePeriod(settings, spent));
+      const spent = drained === undefined ? 0 : await delayStop(drained);
+      supervisor.stop(selectSignal(), hasStopTimeout ? settings.stopTimeout : defaultStopTimeout);
+      if (drained !== undefined && !hasStopTimeout) {
+        const hasExited = await resolvesWithin(computeLeaveDelay(spent), exited.promise);
+        if (!hasExited) drained.onOverdue();
+      }
       await exited.promise;
       return supervisor.stopResult;
     },
@@ -133,24 +172,20 @@ function toDegradation(readiness: AppReadiness, hasBeenReady: boolean): Degradat
   return readiness === "failing" ? "failing" : undefined;
 }
 
-/** Without a stop timeout, the wait for a reload must not take the shutdown beyond `shutdownBudget`. */
+/** Without a stop timeout, the wait for a reload must not delay the leave beyond `shutdownBudget`. */
 export function computeReloadWait(
   { stopTimeout }: Pick<Settings, "stopTimeout">,
   elapsed: Millis,
 ): Millis {
   if (stopTimeout > 0) return maxReloadWait;
-  const spareTime = Math.max(0, shutdownBudget - minStopTimeout - elapsed);
+  const spareTime = Math.max(0, shutdownBudget - minLeaveDelay - elapsed);
   return Math.min(maxReloadWait, spareTime);
 }
 
 /**
- * Returns the application's grace period before SIGKILL. This is the configured stop timeout if
- * there is one, and otherwise the part of `shutdownBudget` that remains after `elapsed`, but at
- * least `minStopTimeout`.
+ * Returns how long the leave waits for an application without a stop timeout. `elapsed` is the time
+ * between the start of the drain and the stop signal.
  */
-export function computeShutdownGracePeriod(
-  { stopTimeout }: Pick<Settings, "stopTimeout">,
-  elapsed: Millis,
-): Millis {
-  return stopTimeout > 0 ? stopTimeout : Math.max(minStopTimeout, shutdownBudget - elapsed);
+export function computeLeaveDelay(elapsed: Millis): Millis {
+  return Math.max(minLeaveDelay, shutdownBudget - elapsed);
 }

@@ -406,16 +406,16 @@ const runSettings = {
     "Whether to restart the application when it exits: no (default), on-failure or always. The delay between restarts grows exponentially from 0.1s to 30s and is reset once the application has been running for 10s. Use on-failure:N to limit the number of consecutive restarts.",
   ),
   stopSignal: token({ flag: "stop-signal SIGNAL", default: "SIGTERM" }).help(
-    "Signal used to stop the application, specified by name or number (default TERM). The signal is sent to the application's process group, unless -stop-main-only is set. If the agent itself receives this signal, it starts a graceful shutdown, as it does for TERM and INT.",
+    "Signal used to stop the application, specified by name or number. By default, the application gets the signal that stopped the agent, or TERM after gossipd leave. If the agent itself receives this signal, it starts a graceful shutdown, as it does for TERM and INT.",
   ),
-  stopMainOnly: optIn({ flag: "stop-main-only" }).help(
-    "Send the stop signal to the application's main process only, so that it can shut down its own workers. Processes that remain after -stop-timeout are still killed.",
+  stopMainOnly: toggle({ flag: "stop-main-only" }).help(
+    "Whether the stop signal goes only to the application's main process (true) or to its whole process group (false). If this is not set, it goes only to a main process that handles it, and otherwise to the group. Processes that outlive the main process get TERM.",
   ),
   stopDelay: limit({ flag: "stop-delay DURATION" }).help(
-    "Minimum time that the member remains in the draining state before the stop signal is sent (default 0). Use it for clients that gossipd cannot wait for, such as those that find servers through DNS and cache the answer. It does not help a proxy that is updated by a member-leave handler, because the member leaves only after the application has stopped. Set -handler-pool on the proxy's agent instead.",
+    "Minimum time that the member remains in the draining state before the stop signal is sent (default 0). Use it for clients that gossipd cannot wait for, such as those that find servers through DNS and cache the answer. It does not help a proxy that is updated by a member-leave handler, because the member leaves only after the stop signal. Set -handler-pool on the proxy's agent instead.",
   ),
   stopTimeout: duration({ flag: "stop-timeout DURATION" }).help(
-    "Time to wait after the stop signal before killing the application. The default is 7s minus the time spent draining, with a minimum of 3s. This allows the application to stop within Docker's 10s grace period.",
+    "Time to wait after the stop signal before killing the application. The member leaves only afterwards. By default, the kill is left to whoever signalled the agent, such as Docker or systemd. Without a signal, as after gossipd leave, the default is 30s.",
   ),
 };
 

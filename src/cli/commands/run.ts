@@ -20,8 +20,8 @@ export const runApplicationCommand: CliCommand = {
   examples: {
     "Run a web server that receives traffic once its readiness check passes":
       "run -join seed -tag role=web -check-http 8080/health -- ./server",
-    "Run nginx, which shuts down gracefully on SIGQUIT":
-      "run -check-tcp 80 -stop-signal QUIT -- nginx -g 'daemon off;'",
+    "Run nginx, which is ready once it accepts connections":
+      "run -check-tcp 80 -- nginx -g 'daemon off;'",
   },
   options: [...supervisedAppFlags, ...markFlagsInherited(agentFlags)],
   tail: "application",
@@ -48,33 +48,38 @@ Readiness:
   member is ready as soon as the application starts. Load balancers send
   requests only to ready members, unless a fault is shared. A member whose HTTP
   checks succeed late or stall also has a "degraded" tag, and is used when too
-  few others are ready. With -check-fail-open, any failed check counts as a
-  stall. "gossipd drain" and "gossipd maint" override the state until you run
+  few others are ready. A check that fails with an error is not a stall, and
+  degrades a member that has been ready only with -check-fail-open.
+  "gossipd drain" and "gossipd maint" override the state until you run
   "gossipd ready".
 
 Signals:
 
-  TERM, INT and the -stop-signal start a graceful shutdown:
+  TERM, INT and the -stop-signal start a graceful shutdown. Without that flag,
+  so does the STOPSIGNAL of nginx and php-fpm (QUIT), Apache (WINCH) or HAProxy
+  (USR1), if that server is the application's main process.
     1. The state tag changes to "draining".
     2. gossipd waits for the load balancers (-drain-timeout, -stop-delay).
        On a balancer, it also waits up to 2s for a reload that is in progress.
-    3. The application stops (-stop-signal, -stop-main-only, -stop-timeout).
-       Start a server directly, because npm start does not pass the signal on.
-    4. gossipd logs whether the stop was clean, and leaves the cluster.
-  A second signal kills the application immediately. The agent also leaves if
-  the application exits and is not restarted. Processes that it leaves behind
-  are terminated, so an application that daemonizes or replaces its main process
-  (the USR2 upgrade of nginx and Gunicorn) must run beside "gossipd agent".
+    3. The application's main process gets the signal that gossipd got. If it
+       has no handler for it, its whole process group does.
+    4. gossipd logs whether the stop was clean, and leaves the cluster. If the
+       application is slow to stop, the member leaves meanwhile.
+  Unless you set -stop-timeout, the kill is left to the signal's sender. A
+  repeated TERM is ignored, and a second INT kills the application immediately.
+
+  The agent also leaves if the application exits and is not restarted. Processes
+  that it leaves behind are terminated, so an application that daemonizes or
+  replaces its main process (the USR2 upgrade of nginx and Gunicorn) must run
+  beside "gossipd agent".
 
   HUP reloads the agent's configuration and is forwarded to the application, or
   to its children if only they catch it. If nothing does, it is sent only with
   -restart or a terminal. Java, Go and bash with an EXIT trap catch HUP only to
   exit; use -restart, or start them with nohup. To reload only the agent, run
   "gossipd reload".
-  QUIT, USR1, USR2, ALRM, WINCH and CONT are forwarded and have no other effect.
-  If an image uses one of these as its STOPSIGNAL (nginx: QUIT, HAProxy: USR1,
-  Apache: WINCH), set -stop-signal to match, or the container will stop without
-  draining.
+  QUIT, USR1, USR2, ALRM, WINCH and CONT are only forwarded, unless they start a
+  shutdown as described above.
 
 Interactive use (docker run -it):
 
@@ -105,8 +110,8 @@ Configuration:
       err,
       enableLogMode: terminal.enableLogMode.bind(terminal),
     };
-    return await runAgent(toConfigInputs(args, terminal), agentOutput, (settings) =>
-      createSupervisedApp(settings, program, rest),
+    return await runAgent(toConfigInputs(args, terminal), agentOutput, (config) =>
+      createSupervisedApp(config, program, rest),
     );
   },
 };

@@ -1,5 +1,11 @@
 import { constants } from "node:os";
-import { listChildProcessesSync, readProcStatusBitmask } from "./processes.js";
+import {
+  listChildProcessesSync,
+  listProcesses,
+  type ProcessEntry,
+  readProcessEntrySync,
+  readProcStatusBitmask,
+} from "./processes.js";
 
 /**
  * Signals every process in a process group. Returns false if none remains that the agent is
@@ -45,6 +51,19 @@ export function ignoresSignal(pid: number, signal: NodeJS.Signals): boolean {
   return isInMask(pid, "SigIgn", signal);
 }
 
+/** Whether the process has a handler for `signal`. Returns false if its masks are unavailable. */
+export function catchesSignal(pid: number, signal: NodeJS.Signals): boolean {
+  // A process that reads its signals from signalfd or sigwait blocks them instead of catching them.
+  return isInMask(pid, "SigCgt", signal) || isInMask(pid, "SigBlk", signal);
+}
+
+/** Lists the running processes of a group. Returns undefined if /proc is unavailable. */
+export async function listGroupMembers(pgid: number): Promise<readonly ProcessEntry[] | undefined> {
+  // A /proc that belongs to another PID namespace would list none of them.
+  if (readProcessEntrySync("self")?.pid !== process.pid) return undefined;
+  return (await listProcesses()).filter((entry) => entry.pgid === pgid);
+}
+
 /**
  * Returns the processes of a group to which `signal` can be sent without being known to kill them.
  * That is the leader, or else the first processes below it that have a handler. This looks through
@@ -56,8 +75,7 @@ export function findSignalRecipients(pgid: number, signal: NodeJS.Signals): read
   const handlers: number[] = [];
   const pids = [pgid];
   for (const pid of pids) {
-    // A process that reads its signals from signalfd or sigwait blocks them instead of catching them.
-    if (isInMask(pid, "SigCgt", signal) || isInMask(pid, "SigBlk", signal)) handlers.push(pid);
+    if (catchesSignal(pid, signal)) handlers.push(pid);
     else if (!ignoresSignal(pid, signal))
       for (const child of listChildProcessesSync(pid) ?? [])
         if (child.pgid === pgid) pids.push(child.pid);

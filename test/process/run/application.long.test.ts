@@ -2,6 +2,7 @@ import { chmodSync, existsSync, readFileSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { expect } from "vitest";
+import { readProcessEntrySync } from "../../../src/system/processes/processes.js";
 import { isProcessAlive, runTest } from "../../support/agent/run-fixture.js";
 import { gossipdBin } from "../../support/harness/agent-process.js";
 import { eventually, pause } from "../../support/harness/waiting.js";
@@ -10,6 +11,13 @@ const test = runTest.concurrent;
 
 /** A script that ignores SIGTERM and runs until it is killed. */
 const ignoreTermScript = "trap '' TERM; echo deaf; while :; do sleep 0.1; done";
+
+/** The agent does not wait until the system has reaped an orphan, so a zombie does not count. */
+function isRunning(pid: number): boolean {
+  return process.platform === "linux"
+    ? readProcessEntrySync(pid) !== undefined
+    : isProcessAlive(pid);
+}
 
 test("passes stdin and stdout to the application and exits with its status", async ({ run }) => {
   const proc = run(["sh", "-c", 'cat; echo "$0/$1"; exit 7', "a b", "-x"], { input: "in\n" });
@@ -326,8 +334,9 @@ test("treats two SIGINTs in quick succession as one", async ({ directory, script
     });`,
   );
   const wait = `until test -e ${go}; do sleep 0.05; done`;
-  const proc = script(`trap '${wait}; exit 6' TERM; echo up; while :; do sleep 0.02; done`, {
+  const proc = script(`trap '${wait}; exit 6' INT; echo up; while :; do sleep 0.02; done`, {
     env: { NODE_OPTIONS: `--require ${preload}` },
+    detached: true,
   });
   await proc.waitForOutput("up");
   proc.signal("SIGINT");
@@ -372,14 +381,14 @@ test("kills the process group when the application ignores the stop signal", asy
   await eventually("both run", () => proc.stdout === "deaf\ndeaf\n");
   proc.signal("SIGTERM");
   expect(await proc.exited).toBe(137);
-  expect(isProcessAlive(Number(readFileSync(file, "utf8")))).toBe(false);
+  expect(isRunning(Number(readFileSync(file, "utf8")))).toBe(false);
 });
 
 test("terminates leftover processes when the application exits", async ({ directory, script }) => {
   const file = join(directory, "pid");
   const proc = script(`sleep 60 & echo $! > ${file}; exit 0`);
   expect(await proc.exited).toBe(0);
-  expect(isProcessAlive(Number(readFileSync(file, "utf8")))).toBe(false);
+  expect(isRunning(Number(readFileSync(file, "utf8")))).toBe(false);
 });
 
 test("forwards HUP, QUIT, USR1, USR2, ALRM and WINCH to the application", async ({ script }) => {
@@ -491,13 +500,13 @@ test.for([
   },
 );
 
-test("kills the application on a second SIGTERM", async ({ script }) => {
-  const proc = script(ignoreTermScript);
+test("kills the application on a second SIGINT", async ({ script }) => {
+  const proc = script(`trap '' INT; ${ignoreTermScript}`);
   await proc.waitForOutput("deaf");
-  proc.signal("SIGTERM");
+  proc.signal("SIGINT");
   await proc.waitForOutput("Gracefully shutting down");
   await pause(200);
-  proc.signal("SIGTERM");
+  proc.signal("SIGINT");
   expect(await proc.exited).toBe(137);
 });
 

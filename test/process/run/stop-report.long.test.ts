@@ -1,5 +1,7 @@
 // The fields of the stop report are a stable interface. Scripts that users have copied depend on
 // their names, order and values, so do not change the expectations here.
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { expect } from "vitest";
 import { runTest } from "../../support/agent/run-fixture.js";
 import { gossipdBin } from "../../support/harness/agent-process.js";
@@ -47,6 +49,40 @@ test.for([
   },
 );
 
+test("reports an assumed drain if the balancer cannot see its proxy", async ({
+  directory,
+  peer,
+  script,
+}) => {
+  // A proxy that runs on the developer's machine must not count as the balancer's.
+  const balancers = [
+    {
+      config: join(directory, "proxy.conf"),
+      reload: ["true"],
+      line: "to %h",
+      linger: "200ms",
+      pools: [{ members: "role=web", probe: false }],
+    },
+  ];
+  writeFileSync(join(directory, "proxy.conf"), "# gossipd begin web\n# gossipd end web\n");
+  writeFileSync(join(directory, "lb.json"), JSON.stringify({ balancers }));
+  const balancer = await peer([`-lb=${join(directory, "lb.json")}`]);
+  const flags = [
+    `-retry-join=${balancer.ip}`,
+    "-tag=role=web",
+    "-tag=port=8080",
+    "-drain-timeout=60s",
+  ];
+  const proc = script(server, { flags });
+  await waitUntilJoined(proc);
+  expect(await proc.cli("wait", "-name=app", "-serving")).toMatchObject({ code: 0 });
+  proc.signal("SIGTERM");
+  await proc.exited;
+  expect(listReports(proc.stderr)).toEqual([
+    "INFO clean=true drain=assumed application=exited status=143",
+  ]);
+});
+
 test.for(["60s", "0"])(
   "reports an unconfirmed drain of %s if the balancer's agent has left",
   async (timeout, { peer, script }) => {
@@ -93,13 +129,13 @@ test("reports a clean stop once a departed balancer has been pruned", async ({ p
   expect(listReports(proc.stderr)).toEqual([expect.stringContaining("clean=true")]);
 });
 
-test("reports a second signal during the drain", async ({ peer, script }) => {
+test("reports SIGINT as a second signal during the drain", async ({ peer, script }) => {
   const balancer = await peer(balancerFlags("draining"));
   const proc = script(server, { flags: [`-retry-join=${balancer.ip}`, "-drain-timeout=10m"] });
   await waitUntilJoined(proc);
   proc.signal("SIGTERM");
   await proc.waitForOutput("waiting for load balancers");
-  proc.signal("SIGTERM");
+  proc.signal("SIGINT");
   await proc.exited;
   expect(listReports(proc.stderr)).toEqual([
     "WARN clean=false drain=unconfirmed application=aborted status=137",
@@ -143,6 +179,8 @@ test.for([
 );
 
 const primary = "sh -c 'sleep 600 & echo serving; wait'";
+/** Its name differs from that of its children from the start, so they never look like its workers. */
+const renamedServer = "printf server >/proc/$$/comm; echo serving; wait";
 const mainOnly = "-stop-main-only";
 const otherSignal = "-stop-signal=USR1";
 
@@ -157,7 +195,7 @@ test.for([
     "exited",
     `trap 'exit 143' TERM; ${primary} & wait`,
   ],
-  ["a server beside a helper", [mainOnly], "exited", `sleep 600 & ${server}`],
+  ["a server beside a helper", [mainOnly], "exited", `tail -f /dev/null & ${renamedServer}`],
   ["a server alone", [mainOnly, otherSignal], "exited", server],
 ])("reports %s, stopped with %j, as %s", async ([, flags, outcome, app], { script }) => {
   const proc = script(app, { flags: [...flags, "-stop-timeout=60s"] });
@@ -167,6 +205,26 @@ test.for([
   expect(listReports(proc.stderr)).toEqual([expect.stringContaining(`application=${outcome}`)]);
   const advisesExec = /\[WARN\].* remedy=".*start the server directly.*exec/.test(proc.stderr);
   expect(advisesExec).toBe(outcome === "bypassed");
+});
+
+test("reports a node:cluster primary without a handler as bypassed", async ({ directory, run }) => {
+  const file = join(directory, "server.cjs");
+  writeFileSync(
+    file,
+    `const cluster = require("node:cluster");
+    if (cluster.isPrimary) cluster.fork();
+    else {
+      // The worker outlasts its primary, so that the result does not depend on which exit is seen first.
+      process.on("exit", () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3_000));
+      process.on("SIGTERM", () => {});
+      console.log("serving");
+    }`,
+  );
+  const proc = run([process.execPath, file]);
+  await proc.waitForOutput("serving\n");
+  proc.signal("SIGTERM");
+  await proc.exited;
+  expect(listReports(proc.stderr)).toEqual([expect.stringContaining("application=bypassed")]);
 });
 
 test("has the same fields in a JSON log, after gossipd leave", async ({ script }) => {

@@ -105,6 +105,7 @@ function createFakeApp(): SupervisedApp {
   return {
     start: () => calls.push("companion.start"),
     signal: () => {},
+    recordStopRequest: () => {},
     stop: async () => void calls.push("companion.end"),
     kill: () => calls.push("companion.kill"),
     state: undefined as never,

@@ -26,11 +26,13 @@ function createAgent(settings = {}) {
 function createHandler(overrides = {}) {
   const actions = [];
   const warnings = [];
+  const requests = [];
   const target = {
     output: { status: (level, message) => level === "warn" && warnings.push(message) },
     agent: createAgent(),
     app: {
       signal: (signal) => actions.push(`forward ${signal}`),
+      recordStopRequest: (signal) => requests.push(signal),
       kill: () => actions.push("kill application"),
     },
     stopSignal: undefined,
@@ -41,7 +43,7 @@ function createHandler(overrides = {}) {
     finish: (outcome) => actions.push(`finish ${outcome}`),
     ...overrides,
   };
-  return { handler: new SignalHandler(target), actions, warnings };
+  return { handler: new SignalHandler(target), actions, requests, warnings };
 }
 
 describe("a running agent", () => {
@@ -74,11 +76,35 @@ describe("a running agent", () => {
     expect(actions).toEqual(["leave permanent", ...later]);
   });
 
-  test("exits with status 1 on a stop signal during its shutdown", () => {
-    const { actions, handler } = createHandler({ isExiting: true });
+  test.for([
+    { title: "with an application", overrides: {}, later: [] },
+    { title: "without an application", overrides: { app: undefined }, later: ["finish failed"] },
+  ])("$title responds to a second SIGTERM with $later", ({ later, overrides }) => {
+    const { actions, handler } = createHandler(overrides);
     handler.handleSignal("SIGTERM");
-    expect(exitAfterFlush.mock.calls).toEqual([[1]]);
-    expect(actions).toEqual([]);
+    handler.handleSignal("SIGTERM");
+    expect(actions).toEqual(["leave restart", ...later]);
+  });
+
+  test.for([
+    { signal: "SIGINT", overrides: {}, exits: [[1]] },
+    { signal: "SIGTERM", overrides: {}, exits: [] },
+    { signal: "SIGTERM", overrides: { app: undefined }, exits: [[1]] },
+  ])(
+    "exits with $exits on $signal during its shutdown ($overrides)",
+    ({ exits, overrides, signal }) => {
+      const { actions, handler } = createHandler({ isExiting: true, ...overrides });
+      handler.handleSignal(signal);
+      expect(exitAfterFlush.mock.calls).toEqual(exits);
+      expect(actions).toEqual([]);
+    },
+  );
+
+  test("tells the application which signal has asked for the stop", () => {
+    const { handler, requests } = createHandler({ stopSignal: "SIGQUIT" });
+    handler.handleSignal("SIGHUP");
+    handler.forwardSignal("SIGQUIT");
+    expect(requests).toEqual(["SIGQUIT"]);
   });
 });
 

@@ -14,7 +14,15 @@ const pid = 4_194_304;
 const advance = (time = 0) => vi.advanceTimersByTimeAsync(time);
 
 /** `terminals` lists the descriptors that are a terminal. The agent's process group is 10. */
-function start({ terminals = [], foregroundGroup = 10, ignoresTerm = false, ...overrides } = {}) {
+function start({
+  terminals = [],
+  foregroundGroup = 10,
+  ignoresTerm = false,
+  catchesTerm = false,
+  catchesHangUp = false,
+  mayKill = true,
+  ...overrides
+} = {}) {
   vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "performance"] });
   onTestFinished(() => void vi.useRealTimers());
   const state = { isGroupAlive: true, isOrphaned: false, exit: undefined, watched: undefined };
@@ -23,7 +31,7 @@ function start({ terminals = [], foregroundGroup = 10, ignoresTerm = false, ...o
   const child = Object.assign(new EventEmitter(), { pid, stdio: [null, null, null, groupPipe] });
   const procFiles = {
     "/proc/self/stat": `10 (gossipd) R 1 10 10 34816 ${foregroundGroup}${" 0".repeat(44)}\n`,
-    [`/proc/${pid}/status`]: `Name:\tsh\nSigIgn:\t000000000000${ignoresTerm ? 4 : 0}000\n`,
+    [`/proc/${pid}/status`]: `Name:\tsh\nSigIgn:\t000000000000${ignoresTerm ? 4 : 0}000\nSigCgt:\t000000000000${catchesTerm ? 4 : 0}00${catchesHangUp ? 3 : 2}\n`,
   };
   const { readFileSync } = fs;
   replaceBuiltin(
@@ -41,6 +49,7 @@ function start({ terminals = [], foregroundGroup = 10, ignoresTerm = false, ...o
   const application = new ApplicationProcess(
     { program: "sh", args: ["-i"], environment: {}, ...overrides },
     { prepareSpawn: (env) => env, watch: (watched) => Object.assign(state, { watched }) },
+    () => mayKill,
   );
   void application.orphaned.then(() => Object.assign(state, { isOrphaned: true }));
   void application.ended.then((exit) => Object.assign(state, { exit }));
@@ -69,7 +78,7 @@ test("spawns the program directly, in its own session and with the agent's stdio
 });
 
 test("forwards a signal to the main process only", () => {
-  const { application, signals } = start();
+  const { application, signals } = start({ catchesHangUp: true });
   application.signal("SIGHUP");
   expect(signals).toEqual(["SIGHUP main"]);
 });
@@ -89,6 +98,30 @@ test.for([
     expect(signals).toEqual(["SIGKILL group"]);
   },
 );
+
+test.for([
+  { signal: "SIGTERM", catchesTerm: true, stopsMainOnly: undefined, target: "main" },
+  { signal: "SIGTERM", catchesTerm: false, stopsMainOnly: undefined, target: "group" },
+  { signal: "SIGTERM", catchesTerm: true, stopsMainOnly: false, target: "group" },
+  { signal: "SIGQUIT", catchesTerm: true, stopsMainOnly: undefined, target: "group" },
+  // Like every shell, the process catches SIGINT.
+  { signal: "SIGINT", catchesTerm: true, stopsMainOnly: undefined, target: "main" },
+  { signal: "SIGINT", catchesTerm: false, stopsMainOnly: undefined, target: "group" },
+])(
+  "sends $signal to $target (catches SIGTERM: $catchesTerm, stopsMainOnly: $stopsMainOnly)",
+  ({ signal, target, ...overrides }) => {
+    const { application, signals } = start(overrides);
+    application.stop(signal, 5_000);
+    expect(signals).toEqual([`${signal} ${target}`, "SIGCONT group"]);
+  },
+);
+
+test("sends no SIGKILL after the grace period if the kill is left to someone else", async () => {
+  const { application, signals } = start({ mayKill: false });
+  application.stop("SIGTERM", 5_000);
+  await advance(600_000);
+  expect(signals).toEqual(["SIGTERM group", "SIGCONT group"]);
+});
 
 test("releases the process group and the timer when the application has exited", async () => {
   const { application, exitMain, signals, state } = start();

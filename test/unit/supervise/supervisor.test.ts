@@ -62,6 +62,7 @@ class Harness {
   httpStatus: number | undefined;
   checks = 0;
   isStartable = true;
+  mayKill = true;
   #now = 0;
   readonly #timers = new TimerQueue();
 
@@ -99,6 +100,7 @@ class Harness {
           const message = await this.checkFailure;
           return { failure: message && { message, httpStatus: this.httpStatus } };
         },
+        mayKill: () => this.mayKill,
         isOutOfService: () => false,
         onReadinessChange: (readiness) => record(readiness === "unready" ? "starting" : readiness),
         onExit: (status) => record(`over ${status}`),
@@ -322,6 +324,35 @@ test("names -stop-timeout when the application outlasts its grace period", async
   await harness.advance(2_000);
   expect(harness.log.messagesAt("warn")).toEqual([expect.stringContaining("-stop-timeout")]);
   expect(harness.log.lines.at(-1)?.fields.remedy).toContain("raise -stop-timeout");
+});
+
+test("reports no kill at the end of the grace period if the kill is left to someone else", async () => {
+  const harness = await new Harness("no").start();
+  harness.supervisor.stop("SIGTERM", 2_000);
+  harness.mayKill = false;
+  await harness.advance(60_000);
+  await harness.exit({ kind: "exited", status: 0 });
+  expect(harness.log.messagesAt("warn")).toEqual([]);
+  expect(harness.supervisor.stopResult?.outcome).toBe("exited");
+});
+
+test("warns once, with the failed check, if the application has never been ready after 30 s", async () => {
+  const harness = new Harness("no", { hasChecks: true });
+  harness.checkFailure = "GET http://127.0.0.1:8080/health: status 404";
+  await harness.start();
+  await harness.advance(29_900);
+  expect(harness.log.messagesAt("warn")).toEqual([]);
+  await harness.advance(60_000);
+  expect(harness.log.lines.filter(({ level }) => level === "warn")).toMatchObject([
+    { message: "application has never been ready", fields: { reason: harness.checkFailure } },
+  ]);
+});
+
+test("does not say that an application has never been ready if it has been", async () => {
+  const harness = await new Harness("no", { hasChecks: true }).start();
+  harness.checkFailure = "status 500";
+  await harness.advance(60_000);
+  expect(harness.log.messagesAt("warn")).toEqual(["application is no longer ready"]);
 });
 
 test("reports the last exit status when stopped during backoff", async () => {

@@ -1,0 +1,43 @@
+import { readFileSync } from "node:fs";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { ApplicationProcess } from "../../../src/supervise/application.js";
+import { computeOomScore } from "../../../src/supervise/oom-score.js";
+import { Watchdog } from "../../../src/supervise/watchdog.js";
+
+vi.mock("../../../src/system/processes/cgroup-memory.js", () => ({
+  readCgroupV1MemoryLimit: () => 1,
+}));
+
+test.for([
+  { inherited: 0, limitBytes: 200, score: 250 },
+  { inherited: 0, limitBytes: 700, score: 72 },
+  { inherited: -500, limitBytes: 200, score: -250 },
+  { inherited: 900, limitBytes: 200, score: 1_000 },
+  { inherited: -1_000, limitBytes: 200, score: -1_000 },
+  { inherited: 0, limitBytes: 0, score: 0 },
+  { inherited: 0, limitBytes: 2 ** 63, score: 0 },
+])(
+  "raises a score of $inherited to $score for an agent of 50 bytes under a limit of $limitBytes",
+  ({ inherited, limitBytes, score }) => {
+    expect(computeOomScore(inherited, { agentBytes: 50, limitBytes, hostBytes: 8_000 })).toBe(
+      score,
+    );
+  },
+);
+
+test.runIf(process.platform === "linux")(
+  "under a limit, starts the application with the raised score, and keeps the agent's",
+  async () => {
+    const readOwnScore = () => readFileSync("/proc/self/oom_score_adj", "utf8");
+    const before = readOwnScore();
+    const watchdog = new Watchdog();
+    onTestFinished(() => watchdog.close());
+    const args = ["-c", 'read -r score </proc/self/oom_score_adj; [ "$score" = 1000 ]'];
+    const { ended } = new ApplicationProcess(
+      { program: "/bin/sh", args, environment: {} },
+      watchdog,
+    );
+    expect(readOwnScore()).toBe(before);
+    expect(await ended).toEqual({ kind: "exited", status: 0 });
+  },
+);
