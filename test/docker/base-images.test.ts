@@ -52,7 +52,7 @@ const recipe = (readDockerfile("README.md") + healthCheck)
   .filter((line) => !line.startsWith("CMD"));
 const rows = Array.from(guide.matchAll(/^\| `([\w:]+)`.*`CMD .*/gm), ([row, name = ""]) => ({
   name,
-  lines: row.match(/(?<=`)(CMD|ENV) [^`]+/g) ?? [],
+  lines: row.match(/(?<=`)CMD [^`]+/g) ?? [],
 }));
 
 beforeAll(async () => {

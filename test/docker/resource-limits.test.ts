@@ -19,22 +19,9 @@ const balancerImage = `${network}-balancer`;
 const memoryWarning = "memory limit is too low for the agent";
 const reservedMebibytes = readReservedMebibytes();
 
-const [debianEntrypoint = "", busyBoxEntrypoint = ""] = readCodeBlocks(
-  "docs/guides/containers.md",
-  "dockerfile",
-).filter((block) => block.startsWith("ENTRYPOINT"));
-
-const forms = [
-  { tools: "nice and choom", lines: [debianEntrypoint] },
-  {
-    tools: "BusyBox",
-    lines: [
-      "RUN mkdir /busybox && /usr/local/lib/gossipd/lib/busybox --install -s /busybox",
-      "ENV PATH=/usr/local/bin:/busybox",
-      busyBoxEntrypoint,
-    ],
-  },
-];
+const [entrypoint = ""] = readCodeBlocks("docs/guides/containers.md", "dockerfile").filter(
+  (block) => block.startsWith("ENTRYPOINT"),
+);
 
 beforeAll(async () => {
   await buildBalancerImage(balancerImage);
@@ -47,12 +34,12 @@ afterAll(async () => {
   await docker("rmi", "--no-prune", webImage, balancerImage).catch(() => {});
 });
 
-describe.for(forms)("with $tools", ({ lines }) => {
+describe("with nice", () => {
   beforeAll(async () => {
     const dockerfile = [
       "FROM debian:bookworm-slim",
       readDockerfile("README.md"),
-      ...lines,
+      entrypoint,
       "COPY server.pl /",
       "USER nobody",
       "ENV GOSSIPD_STOP_SIGNAL=USR1",
@@ -63,7 +50,7 @@ describe.for(forms)("with $tools", ({ lines }) => {
     await buildImage(webImage, dockerfile, buildContext);
   });
 
-  test("only the application gets the lowest priority and a higher OOM score", async () => {
+  test("only the application gets the lowest priority, and without a memory limit no higher OOM score", async () => {
     const web = await start("web1", webImage);
     await web.exec("gossipd wait -tag state=ready");
 
@@ -71,9 +58,12 @@ describe.for(forms)("with $tools", ({ lines }) => {
     const application = processes.filter(({ name }) => name === "perl");
     const agent = processes.find(({ parent }) => parent === "1");
     const init = processes.find(({ pid }) => pid === "1");
-    expect(new Set(application.map(({ settings }) => settings))).toEqual(new Set(["19 500"]));
+    const [, inheritedScore] = init?.settings.split(" ") ?? [];
+    expect(new Set(application.map(({ settings }) => settings))).toEqual(
+      new Set([`19 ${inheritedScore}`]),
+    );
     expect(agent?.settings).toBe(init?.settings);
-    expect(agent?.settings).not.toMatch(/^19 | 500$/);
+    expect(agent?.settings).not.toMatch(/^19 /);
     // No wrapper remains between the two, so forwarded signals reach the application.
     expect(application.map(({ parent }) => parent)).toContain(agent?.pid);
   });

@@ -14,5 +14,5 @@ USER haproxy
 ENV GOSSIPD_CONFIG=/etc/gossipd/agent.json
 EXPOSE 8088 8406
 # SIGUSR1 stops HAProxy gracefully; SIGTERM would abort in-flight requests.
-CMD ["gossipd", "run", "-check-tcp", "8088", "-restart", "always", "-stop-signal", "USR1", "-stop-main-only", "--", \
+CMD ["gossipd", "run", "-check-tcp", "8088", "-restart", "always", "-stop-signal", "USR1", "--", \
      "haproxy", "-W", "-S", "/run/haproxy/master.sock", "-f", "/etc/haproxy/haproxy.cfg"]

@@ -15,5 +15,5 @@ USER haproxy
 ENV GOSSIPD_CONFIG=/etc/gossipd/agent.json
 EXPOSE 80
 # SIGUSR1 stops HAProxy gracefully; SIGTERM would abort in-flight requests.
-CMD ["gossipd", "run", "-check-tcp", "80", "-stop-signal", "USR1", "-stop-main-only", "--", \
+CMD ["gossipd", "run", "-check-tcp", "80", "-stop-signal", "USR1", "--", \
      "haproxy", "-W", "-S", "/run/haproxy/master.sock", "-f", "/etc/haproxy/haproxy.cfg"]

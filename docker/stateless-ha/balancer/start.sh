@@ -21,5 +21,5 @@ echo 0 >/run/gossipd/address
   done
 ) &
 
-exec gossipd run -lb /etc/gossipd/lb.json -tag role=balancer -restart always -stop-signal USR1 -stop-main-only -- \
+exec gossipd run -lb /etc/gossipd/lb.json -tag role=balancer -restart always -stop-signal USR1 -- \
   haproxy -W -db -S /run/haproxy/master.sock,mode,600 -f /etc/haproxy/haproxy.cfg

@@ -11,5 +11,5 @@ COPY --from=gossipd /usr/local/lib/gossipd /usr/local/lib/gossipd
 RUN mkdir -p /run/haproxy
 EXPOSE 8080 7946/tcp 7946/udp
 # SIGUSR1 lets HAProxy finish in-flight requests.
-ENTRYPOINT ["gossipd", "run", "-lb", "/etc/gossipd/lb.json", "-tag", "role=balancer", "-restart", "always", "-stop-signal", "USR1", "-stop-main-only", "--"]
+ENTRYPOINT ["gossipd", "run", "-lb", "/etc/gossipd/lb.json", "-tag", "role=balancer", "-restart", "always", "-stop-signal", "USR1", "--"]
 CMD ["haproxy", "-W", "-db", "-S", "/run/haproxy/master.sock,mode,600", "-f", "/etc/haproxy/haproxy.cfg"]

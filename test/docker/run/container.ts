@@ -101,6 +101,10 @@ export class TestContainer {
     };
   }
 
+  async signal(name: string): Promise<void> {
+    await docker("kill", "--signal", name, this.#id);
+  }
+
   async waitForLog(text: string): Promise<void> {
     await timeUntil(`${this.name} logs ${text}`, async () => (await this.logs()).includes(text), {
       interval: 200,
