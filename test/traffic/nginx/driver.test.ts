@@ -198,7 +198,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     const live = harness.configText;
     writeFileSync(template, text.replace("http {", "http {\n{{ pools.web }}"));
     await expect(harness.apply([toServer(web2)])).rejects.toThrow(
-      `${template}, line 7: undefined variable: pools.web`,
+      `${template}, line 6: undefined variable: pools.web`,
     );
     writeFileSync(template, text.replace("http {", "http {\nnonsense;"));
     await expect(harness.apply([toServer(web2)])).rejects.toThrow('unknown directive "nonsense"');
