@@ -4,7 +4,7 @@ import { agentCommands } from "../../support/harness/agent-process.js";
 import { ManagedProcess } from "../../support/harness/managed-process.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import { Network, runOn } from "../../traffic/support/network.js";
-import { buildRelease } from "../../traffic/support/releases.js";
+import { buildPreviousRelease } from "../../traffic/support/releases.js";
 
 /*
  * A documentation range stands for public addresses, in namespaces without a route out. Serf stands for
@@ -38,7 +38,7 @@ class Site {
 
   async start(kind, name, ...flags) {
     const program =
-      kind === "1.2.0" ? [process.execPath, buildRelease("1.2.0-bc0acf2")] : agentCommands[kind];
+      kind === "1.2.0" ? [process.execPath, buildPreviousRelease()] : agentCommands[kind];
     const command = [...program, "agent", `-node=${name}`, ...flags];
     const agent = new ManagedProcess(name, command, { within: this.host(name).within });
     onTestFinished(() => agent.kill());
