@@ -20,6 +20,16 @@ const trusted = "-trusted-network=203.0.113.0/24";
 const key = `-encrypt=${Buffer.alloc(16, 1).toString("base64")}`;
 const remedy = /encryption key.*trusted_networks/;
 
+/** Runs the previous release so that it admits the public range. Releases before 2.0 ignore the variable. */
+function getPreviousCommand(): string[] {
+  return [
+    "env",
+    "GOSSIPD_TRUSTED_NETWORKS=203.0.113.0/24",
+    process.execPath,
+    buildPreviousRelease(),
+  ];
+}
+
 class Site {
   readonly network = new Network(names.length, { net: "203.0.113" });
   readonly agents = {};
@@ -37,8 +47,7 @@ class Site {
   run = (name, script) => runOn(this.host(name), ["sh", "-ec", script]);
 
   async start(kind, name, ...flags) {
-    const program =
-      kind === "1.2.0" ? [process.execPath, buildPreviousRelease()] : agentCommands[kind];
+    const program = kind === "previous" ? getPreviousCommand() : agentCommands[kind];
     const command = [...program, "agent", `-node=${name}`, ...flags];
     const agent = new ManagedProcess(name, command, { within: this.host(name).within });
     onTestFinished(() => agent.kill());
@@ -152,7 +161,7 @@ describe.skipIf(shouldSkip)("gossip without a key", () => {
   );
 });
 
-describe.skipIf(shouldSkip)("a rolling upgrade of a keyless public cluster from 1.2.0", () => {
+describe.skipIf(shouldSkip)("a rolling upgrade of a keyless public cluster", () => {
   const seed = [`-retry-join=${publicIp("lb")}`, "-retry-interval=1s"];
 
   async function expectTogether(site: Site): Promise<void> {
@@ -162,8 +171,8 @@ describe.skipIf(shouldSkip)("a rolling upgrade of a keyless public cluster from 
 
   async function startOldCluster(): Promise<Site> {
     const site = new Site();
-    await site.start("1.2.0", "lb");
-    await site.start("1.2.0", "web", ...seed);
+    await site.start("previous", "lb");
+    await site.start("previous", "web", ...seed);
     await expectTogether(site);
     return site;
   }
