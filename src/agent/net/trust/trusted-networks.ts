@@ -27,7 +27,7 @@ export function createGossipTrustMatcher(settings: TrustSettings): IpMatcher {
 }
 
 /** A keyring cannot be added or emptied at runtime, so the settings decide for the agent's lifetime. */
-export function isKeyEnforced(settings: TrustSettings): boolean {
+function isKeyEnforced(settings: TrustSettings): boolean {
   return hasKey(settings) && settings.encryptVerifyIncoming;
 }
 
