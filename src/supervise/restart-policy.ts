@@ -56,10 +56,11 @@ export class RestartBackoff {
 }
 
 /**
- * Parses a signal name or number such as `TERM`, `SIGTERM` or `15`. Throws {@link OperatorError} if
- * it is unknown.
+ * Parses a signal name or number such as `TERM`, `SIGTERM` or `15`. Returns undefined if the setting is
+ * empty, and throws {@link OperatorError} if the signal is unknown.
  */
-export function parseStopSignal(text: string): NodeJS.Signals {
+export function parseStopSignal(text: string): NodeJS.Signals | undefined {
+  if (text === "") return undefined;
   const upper = text.toUpperCase();
   const signalName = upper.startsWith("SIG") ? upper : `SIG${upper}`;
   for (const [name, number] of Object.entries(constants.signals)) {

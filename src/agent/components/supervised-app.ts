@@ -48,8 +48,7 @@ export function createSupervisedApp(
 ): SupervisedApp {
   const checks = parseReadinessChecks(settings);
   const restart = parseRestartPolicy(settings.restart);
-  const configuredSignal =
-    origins.stopSignal.kind === "default" ? undefined : parseStopSignal(settings.stopSignal);
+  const configuredSignal = parseStopSignal(settings.stopSignal);
   const stopsMainOnly = origins.stopMainOnly.kind === "default" ? undefined : settings.stopMainOnly;
   const hasStopTimeout = settings.stopTimeout > 0;
   const {

@@ -405,11 +405,11 @@ const runSettings = {
   }).help(
     "Whether to restart the application when it exits: no (default), on-failure or always. The delay between restarts grows exponentially from 0.1s to 30s and is reset once the application has been running for 10s. Use on-failure:N to limit the number of consecutive restarts.",
   ),
-  stopSignal: token({ flag: "stop-signal SIGNAL", default: "SIGTERM" }).help(
+  stopSignal: token({ flag: "stop-signal SIGNAL" }).help(
     "Signal used to stop the application, specified by name or number. By default, the application gets the signal that stopped the agent, or TERM after gossipd leave. If the agent itself receives this signal, it starts a graceful shutdown, as it does for TERM and INT.",
   ),
   stopMainOnly: toggle({ flag: "stop-main-only" }).help(
-    "Whether the stop signal goes only to the application's main process (true) or to its whole process group (false). If this is not set, it goes only to a main process that handles it, and otherwise to the group. Processes that outlive the main process get TERM.",
+    "Whether the stop signal goes only to the application's main process (true) or to its whole process group (false). Unless you set it explicitly, it goes only to a main process that handles it, and otherwise to the group. Processes that outlive the main process get TERM.",
   ),
   stopDelay: limit({ flag: "stop-delay DURATION" }).help(
     "Minimum time that the member remains in the draining state before the stop signal is sent (default 0). Use it for clients that gossipd cannot wait for, such as those that find servers through DNS and cache the answer. It does not help a proxy that is updated by a member-leave handler, because the member leaves only after the stop signal. Set -handler-pool on the proxy's agent instead.",
