@@ -25,6 +25,8 @@ export interface MemberEventDispatchedEvent {
   readonly event: MemberEventKind;
   readonly nodes: readonly string[];
   readonly count: number;
+  /** For an update, how the tags of each of `nodes` have changed. It is not sent to other members. */
+  readonly changes?: readonly string[] | undefined;
 }
 
 /** A handler run finished. */
@@ -50,6 +52,8 @@ export interface HandlerFinishedEvent {
 export interface BalancerReconciledEvent {
   readonly kind: "applied";
   readonly balancer: string;
+  /** Set if no proxy was observed, because the balancer has only run scripts or moved an address. */
+  readonly target?: "handlers" | "command" | "virtual-ip" | undefined;
   readonly way: "none" | "runtime" | "reload";
   readonly took: Millis;
   /** One-line description of what triggered the reconciliation. */

@@ -5,6 +5,7 @@ import {
   type MemberEventDispatchedEvent,
   maxMemberNamesPerEvent,
 } from "../../observe/agent-event.js";
+import { describeTagChanges } from "../../observe/tag-changes.js";
 import type { MemberEvent, SerfEvent } from "../../serf/events.js";
 import { resolvesWithin, scheduleTimeout, type TimeoutScheduler } from "../../system/timers.js";
 import type { LamportTime } from "../../wire/serf-messages.js";
@@ -317,9 +318,13 @@ function isLostAtShutdown(delivery: Delivery): boolean {
   return !isPoolChange(delivery) && !isStateHandler(delivery.handler);
 }
 
-function toDispatchedEvent({ kind: event, members }: MemberEvent): MemberEventDispatchedEvent {
-  const nodes = members.slice(0, maxMemberNamesPerEvent).map(({ name }) => name);
-  return { kind: "told", event, nodes, count: members.length };
+function toDispatchedEvent({ before, kind, members }: MemberEvent): MemberEventDispatchedEvent {
+  const listed = members.slice(0, maxMemberNamesPerEvent);
+  const nodes = listed.map(({ name }) => name);
+  const changes =
+    before &&
+    listed.map(({ name, tags }) => describeTagChanges(before.get(name)?.tags ?? tags, tags));
+  return { kind: "told", event: kind, nodes, count: members.length, ...(changes && { changes }) };
 }
 
 function describeEvent(event: SerfEvent): string {

@@ -247,8 +247,10 @@ export class HandlerJournal {
     this.#file?.append(formatRunEndLine(id, end));
     this.getStats(getHandlerId(record)).add(record, outcome, this.#deps.wallClock());
     const nodes = names.slice(0, maxMemberNamesPerEvent);
-    const summary = { script: this.getPublicName(script), event, nodes, count };
-    this.#deps.onRunFinished?.({ kind: "handler", run: id, ...summary, took: duration, failure });
+    const summary = { script: this.getPublicName(script), event, nodes, count, took: duration };
+    // The signal that ended such a run is the agent's own, and says nothing about the cause.
+    const cause = result === "timed out" ? result : failure;
+    this.#deps.onRunFinished?.({ kind: "handler", run: id, ...summary, failure: cause });
   }
 
   /** Returns the live, mutable statistics of a handler, creating them if necessary. */

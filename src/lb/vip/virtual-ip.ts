@@ -281,6 +281,7 @@ export class VirtualIpController {
     this.#deps.host.onReconciled?.({
       kind: "applied",
       balancer: "virtual-ip",
+      target: "virtual-ip",
       way: outcome === "failed" ? "none" : "runtime",
       took: 0,
       cause: `${this.#deps.config.address} ${outcome}: ${reason}`,

@@ -8,7 +8,10 @@ import { eventAgeSchema as time } from "./member-report.js";
 /** Maximum length of a string field. An event with a longer one is rejected. */
 const maxStringLength = 256;
 
-type FieldSchemas<D> = { readonly [K in Exclude<keyof D, "kind">]-?: json.Schema<D[K]> };
+/** The fields that members exchange. Tag changes stay in the local history. */
+type FieldSchemas<D> = {
+  readonly [K in Exclude<keyof D, "kind" | "changes">]-?: json.Schema<D[K]>;
+};
 
 /** Describes how `why` validates, formats, ranks and merges one kind of agent event. */
 interface EventDescriptor<D> {
@@ -182,6 +185,7 @@ const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEv
   applied: {
     fields: {
       balancer: text,
+      target: oneOf("handlers", "command", "virtual-ip").optional,
       way: oneOf("none", "runtime", "reload"),
       took: time,
       cause: text,
@@ -191,7 +195,7 @@ const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEv
       failure: text.optional,
     },
     describe: (event, fmt) =>
-      `balancer ${fmt.name(event.balancer)} ${applyMethodLabels[event.way]}${formatCountSuffix(event.count)} ` +
+      `balancer ${fmt.name(event.balancer)} ${describeAction(event)}${formatCountSuffix(event.count)} ` +
       `in ${fmt.duration(event.took)} (trigger: ${event.cause})${formatFailureSuffix(event)}`,
     weight: ({ failure }) => (failure === undefined ? 2 : 1),
   },
@@ -235,6 +239,11 @@ const applyMethodLabels = {
   runtime: "applied changes through the runtime API",
   reload: "applied changes with a reload",
 } as const;
+
+function describeAction({ target, way }: AgentEventOfKind<"applied">): string {
+  if (target === undefined || way === "none") return applyMethodLabels[way];
+  return target === "virtual-ip" ? "moved the address" : "ran its scripts";
+}
 
 const stallLabels = {
   paused: "being paused for",

@@ -95,7 +95,7 @@ function getWeight(event: AgentEvent): number {
 function redact(event: AgentEvent, node: string): AgentEvent {
   if (!("nodes" in event)) return event;
   const nodes = event.nodes.includes(node) ? [node] : [];
-  if (event.kind === "told") return { ...event, nodes };
+  if (event.kind === "told") return { kind: "told", event: event.event, nodes, count: event.count };
   const failure = event.failure?.slice(0, maxStringLength);
   if (event.kind === "handler")
     return { ...event, nodes, script: getProgramName(event.script), failure };

@@ -294,9 +294,11 @@ export class BalancerReporter {
     // Failed servers are taken out of rotation outside a reconciliation, so the proxy may have been
     // updated before this one started.
     const updateMethod = way === "none" && nodes.length > 0 ? "runtime" : way;
+    const proxyKind = this.#ctx.config.proxy.kind;
     return {
       kind: "applied",
       balancer: this.#ctx.config.name,
+      ...((proxyKind === "handlers" || proxyKind === "command") && { target: proxyKind }),
       way: updateMethod,
       took: tookMillis,
       cause: cause.slice(0, maxEventTextLength),

@@ -173,12 +173,12 @@ describe("gossipd-why responses", () => {
     expect(responder.query().items).toMatchObject([{ fact: { times: 100 } }]);
   });
 
-  test("omits handler arguments and the names of other members", () => {
+  test("omits handler arguments, tag changes and the names of other members", () => {
     const responder = new FakeResponder();
     const nodes = ["db", "web"];
     const event = "member-failed";
     responder.record(
-      { kind: "told", event, nodes, count: 2 },
+      { kind: "told", event, nodes, count: 2, changes: ["", "token=s3cret removed"] },
       {
         kind: "handler",
         run: 1,

@@ -78,6 +78,25 @@ test("merges a script's event filters into one handler and registers its state f
   expect(hub.scripts()).toHaveLength(2);
 });
 
+test("records how each member's tags have changed in an update", () => {
+  const recorded: unknown[] = [];
+  const { hub } = createTestHub([], { record: (event) => recorded.push(event) });
+  const withState = (name: string, state: string) => ({
+    ...createMember(name),
+    tags: new Map([["state", state]]),
+  });
+  hub.dispatch({
+    ...memberEvent("member-update", withState("a", "draining"), withState("b", "ready")),
+    before: new Map([
+      ["a", withState("a", "ready")],
+      ["b", withState("b", "starting")],
+    ]),
+  });
+  expect(recorded).toMatchObject([
+    { nodes: ["a", "b"], changes: ["state: ready → draining", "state: starting → ready"] },
+  ]);
+});
+
 test("records a member event in the event history before notifying subscribers, and keeps at most 16 member names", () => {
   const recorded: unknown[] = [];
   const { hub } = createTestHub([], { record: (event) => recorded.push(event) });

@@ -27,6 +27,7 @@ test('an "applied" event includes the added node, the update method, the cause a
     {
       kind: "applied",
       balancer: "edge",
+      target: "command",
       way: "runtime",
       took: expect.any(Number),
       cause: "membership changed",
