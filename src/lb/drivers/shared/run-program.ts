@@ -1,5 +1,6 @@
 import { basename } from "node:path";
 import { formatSystemError, getErrnoCode } from "../../../base/system-errors.js";
+import { stripEscapeSequences } from "../../../base/text/escape-sequences.js";
 import { pluralize } from "../../../base/text/format-text.js";
 import { formatDuration } from "../../../base/time/duration.js";
 import type { Bytes, Millis } from "../../../base/units.js";
@@ -163,7 +164,9 @@ function describeFailure(program: string, timeout: Millis, result: Omit<ProgramR
 
 /** Joins the lines that look like errors into one line, or all lines if none does. */
 function summarizeOutput(output: string): string {
-  const lines = output.split("\n").filter((line) => line.trim() !== "");
+  const lines = stripEscapeSequences(output)
+    .split("\n")
+    .filter((line) => line.trim() !== "");
   const errorLines = lines.filter((line) => /\b(alert|emerg|crit|error|fatal)\b/i.test(line));
   return sanitizeLine((errorLines.length > 0 ? errorLines : lines).join(" | "), 600);
 }

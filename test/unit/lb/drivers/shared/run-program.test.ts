@@ -28,6 +28,11 @@ test("returns the exit code and stderr of a program that is run with an empty st
   expect(result.failure).toBe("sh exited with status 3: [emerg] no such thing");
 });
 
+test("omits a program's colours from its failure", async () => {
+  const result = await runProgram(sh("printf '\\033[31merror\\033[0m: no'; exit 1"), options);
+  expect(result.failure).toBe("sh exited with status 1: error: no");
+});
+
 test("uses the given environment and working directory", async () => {
   const cwd = tempDir();
   const env = { PATH: process.env.PATH, ONLY: "this" };
