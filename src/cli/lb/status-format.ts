@@ -17,6 +17,7 @@ import { isBalancerHealthy } from "../../lb/report/read-status.js";
 import {
   type BalancerStatus,
   formatBalancerCondition,
+  formatInUse,
   hasAppliedNothing,
   type LbStatus,
   listMembersWithoutPort,
@@ -201,7 +202,9 @@ function formatVersion(balancer: BalancerStatus, now: string): string {
   if (version === null) return "not computed yet";
   if (hasAppliedNothing(balancer)) return `${version} desired`;
   if (version === applied) {
-    return `${version}, live${appliedAt === null ? "" : ` for ${formatTimeSpan(appliedAt, now)}`}`;
+    // A handler pool knows that its scripts have succeeded, but not what the proxy serves.
+    const state = kind === "handlers" ? "applied" : "live";
+    return `${version}, ${state}${appliedAt === null ? "" : ` for ${formatTimeSpan(appliedAt, now)}`}`;
   }
   const onDisk = kind === "handlers" ? "" : `${written ?? "none"} on disk, `;
   return `${version} desired, ${onDisk}${applied ?? "none"} fully applied`;
@@ -269,12 +272,7 @@ const columns: readonly ServerColumn[] = [
     render: ({ served: live }) =>
       live === null ? "-" : `${live.state}${live.up ? "" : " down"} ${live.name}`,
   },
-  {
-    title: "IN USE",
-    alignRight: true,
-    defaultText: "-",
-    render: ({ served: live }) => (live === null ? "-" : String(live.inUse)),
-  },
+  { title: "IN USE", alignRight: true, defaultText: "-", render: formatInUse },
   { title: "SINCE", isHiddenOnTerminal: true, render: ({ since }) => since },
   { title: "FOR", render: ({ since }, now) => formatTimeSpan(since, now) },
 ];

@@ -106,9 +106,13 @@ export function describeServiceState({ inRotation, nodeCount, state }: ServiceHe
   }
 }
 
-function describeService(service: NamedService, { ok }: BalancerStatus): TrafficHeadline {
+function describeService(service: NamedService, balancer: BalancerStatus): TrafficHeadline {
   const { cause: detail, nodeCount, nodes, state } = service;
-  const summary = `${formatSubject(service)} ${describeServiceState(service)}`;
+  const { counters, kind, ok } = balancer;
+  // Until a script has succeeded, the proxy may have servers in rotation from before the start.
+  const isListUnknown = state === "unused" && kind === "handlers" && counters.reloads === 0;
+  const predicate = isListUnknown ? "has no ready server yet" : describeServiceState(service);
+  const summary = `${formatSubject(service)} ${predicate}`;
   const headline = { state, summary, detail, nodes, nodeCount };
   if (state === "slow") return { ...headline, tone: "warn" };
   return { ...headline, tone: isPossibleOutage(state) || !ok ? "bad" : "info" };

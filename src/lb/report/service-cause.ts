@@ -20,6 +20,8 @@ export interface ServiceFacts {
   /** Such as `role=api`. Undefined if the service is its pool's only one. */
   readonly label: string | undefined;
   readonly state: ServiceState;
+  /** Whether the state is unknown because the handlers have not added the service's servers yet. */
+  readonly isAwaitingHandlers?: boolean;
   /** The servers that the proxy has in rotation. A static server has no member. */
   readonly inRotation: readonly {
     readonly node: string | undefined;
@@ -47,6 +49,8 @@ const maxListedMembers = 10;
 
 const undrainedCause = `member ${undrainedDescription}; read its log, or use "gossipd force-leave -prune" if it is retired`;
 
+const unknownListCause = "the proxy's list is unknown until the handlers succeed";
+
 /** Combines a service's state with its most common cause. */
 export function explainService(service: ServiceFacts, sources: CauseSources): ServiceHealth {
   const { inRotation, label, state, undrained } = service;
@@ -64,13 +68,18 @@ export function explainService(service: ServiceFacts, sources: CauseSources): Se
 }
 
 function findCause(
-  { inRotation, state, undrained }: ServiceFacts,
+  { inRotation, isAwaitingHandlers, state, undrained }: ServiceFacts,
   { emptyReason, listMembers, obstacle }: CauseSources,
 ): CommonCause | undefined {
   switch (state) {
     case "healthy":
       return undefined;
     case "unknown":
+      if (isAwaitingHandlers)
+        return {
+          cause: obstacle ? `${unknownListCause}; ${obstacle}` : unknownListCause,
+          nodes: [],
+        };
       return { cause: obstacle ?? "the proxy has not reported its servers yet", nodes: [] };
     case "slow":
     case "failing": {

@@ -73,6 +73,8 @@ const server = json.component("Server", "The desired and live state of one serve
     weight: json.number,
     up: json.boolean,
     inUse: json.integer,
+    /** Present if `inUse` is 0 only because the server's requests cannot be counted. */
+    isInUseUnknown: json.onlyTrue.optional,
   }).nullable,
   /** Time at which the server's desired or live state last changed. */
   since: json.dateTime,
@@ -335,6 +337,11 @@ export function listVerdictsNeedingAttention(balancer: BalancerStatus): readonly
 /** Returns the names of the members whose service port the balancer does not know. */
 export function listMembersWithoutPort({ pools }: BalancerStatus): readonly string[] {
   return pools.flatMap(({ servers }) => servers.flatMap((it) => (it.isPortUnknown ? it.node : [])));
+}
+
+/** Formats the number of a server's requests or sessions, or a dash if it is unknown. */
+export function formatInUse({ served }: ServerStatus): string {
+  return served === null || served.isInUseUnknown ? "-" : String(served.inUse);
 }
 
 /** Returns the display label for a balancer's condition. The JSON value `in step` is shown as "in sync". */

@@ -204,7 +204,7 @@ const outages: readonly Outage[] = [
       appendFileSync(join(site.recipe.agentOptions.env.LB_DIR, "haproxy.cfg"), "  tiemout 5s\n");
       site.addServer(1);
     },
-    headline: /^Pool web has no server in rotation yet\W+handler .*update\.sh failed/,
+    headline: /^Pool web is in an unknown state\W+the proxy's list is unknown.*update\.sh failed/,
     log: /ERR.*update\.sh failed/,
     doctor: { code: 1, report: /\| .*haproxy\.cfg:\d+.*tiemout/ },
   },
@@ -266,9 +266,10 @@ const outages: readonly Outage[] = [
       site.breakScript();
       site.addServer(1);
     },
-    headline: /^Pool web has no server in rotation yet\W+handler .*update\.sh failed.*status 3/,
+    headline:
+      /^Pool web is in an unknown state\W+the proxy's list is unknown.*update\.sh failed.*status 3/,
     log: /ERR.*update\.sh failed/,
-    doctor: { code: 1, report: /^Pool web has no server in rotation yet: .*update\.sh failed/ },
+    doctor: { code: 1, report: /^Pool web is in an unknown state: .*update\.sh failed/ },
     wait: /web1: .*update\.sh failed.*exit status 3/,
   },
   {

@@ -81,6 +81,7 @@ interface PoolInputs {
   readonly slots: readonly LiveServer[];
   readonly live: readonly LiveServer[];
   readonly upcoming: readonly ServerIdentity[];
+  readonly isHandlerPool: boolean;
 }
 
 type Address = Pick<LiveServer, "ip" | "port">;
@@ -243,6 +244,7 @@ export class PoolJudge {
       mayBeRemoved: proxy?.mayBeRemoved(identity, isFileStuck) === true,
       isUnverified: this.pool.desired?.isUnverified === true,
       isStandby: desired !== undefined && this.#isStandby(identity, desired),
+      isHandlerPool: this.pool.isHandlerPool,
     };
     const slot = this.#slots.get(node)?.findLast(isThisServer);
     return { identity, slot, facts, judgement: judgeServer(facts) };

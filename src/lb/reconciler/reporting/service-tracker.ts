@@ -140,26 +140,34 @@ export class ServiceTracker {
     // may also be idle by design, so it changes neither the position nor the label of the others.
     const idle = namedRoles.filter((role) => !known.includes(role));
     const roles = known.length > 0 ? [...known, ...idle] : [""];
-    const unconfirmedRoles = new Set(
-      (proxy?.servers ?? [])
-        .filter((server) => server.isAwaitingConfirmation && server.pool === pool.name)
-        .flatMap((server) => wanted.get(getLiveServerKey(server)) ?? [])
-        .filter(({ admission }) => admission === "ready")
-        .map(({ tags }) => getRole(tags)),
-    );
+    const listWantedRoles = (isIncluded: (server: LiveServer) => boolean): ReadonlySet<string> =>
+      new Set(
+        (proxy?.servers ?? [])
+          .filter((server) => isIncluded(server) && server.pool === pool.name)
+          .flatMap((server) => wanted.get(getLiveServerKey(server)) ?? [])
+          .filter(({ admission }) => admission === "ready")
+          .map(({ tags }) => getRole(tags)),
+      );
+    const unconfirmedRoles = listWantedRoles((server) => server.isAwaitingConfirmation === true);
+    // The handler pool reports a server as `drain` until its join has succeeded.
+    const joiningRoles = listWantedRoles(({ state }) => tag !== undefined && state === "drain");
     return roles.map((role) => {
       const servers = byRole.get(role) ?? [];
       const conditions = servers.map(({ condition }) => condition);
       const hasHadServer = this.#hasHadServer(pool.name, role) || crashed?.has(role) === true;
       const state = judgeService(conditions, hasHadServer);
-      // After a restart, the handlers may remove one server before they have added the others again.
-      const isOutageUncertain = state === "down" && unconfirmedRoles.has(role);
+      // The proxy may have the servers from before the start. After a restart, the handlers may also
+      // remove one server before they have added the others again.
+      const isAwaitingHandlers =
+        (state === "unused" && joiningRoles.has(role)) ||
+        (state === "down" && unconfirmedRoles.has(role));
       const hasLabel = known.length > 1 || idle.includes(role);
       return {
         pool: pool.name,
         role,
         label: tag && hasLabel ? formatServiceLabel(tag, role) : undefined,
-        state: isKnown && !isOutageUncertain ? state : "unknown",
+        state: isKnown && !isAwaitingHandlers ? state : "unknown",
+        isAwaitingHandlers,
         inRotation: servers,
         undrained: crashed?.get(role),
         failedStarts: failedStarts.get(role)?.map(({ name }) => name) ?? [],

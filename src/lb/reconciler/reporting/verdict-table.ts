@@ -190,7 +190,7 @@ export class VerdictTable {
         this.#config.proxy.kind === "handlers"
           ? slot?.state === "ready"
           : endpoints.has(getAddressKey(identity)),
-      served: slot ? toLiveStatus(slot) : null,
+      served: slot ? toLiveStatus(slot, this.#config) : null,
       since,
       verdict: judgement.verdict,
       reason: judgement.reason,
@@ -213,6 +213,7 @@ function createPoolJudges(config: BalancerConfig, inputs: VerdictInputs): readon
       slots: slots.get(name) ?? [],
       live: live.get(name) ?? [],
       upcoming: upcoming.get(name) ?? [],
+      isHandlerPool: config.proxy.kind === "handlers",
     };
     return new PoolJudge(name, pool, inputs);
   });
@@ -255,9 +256,12 @@ function groupByPool<Server extends { readonly pool: string }>(servers: readonly
   return groupBy(servers, ({ pool }) => pool);
 }
 
-function toLiveStatus(server: LiveServer): NonNullable<ServerStatus["served"]> {
-  const { name, state, weight, nominalWeight, up, inUse } = server;
-  return { name, state, weight: nominalWeight ?? weight, up, inUse };
+function toLiveStatus(server: LiveServer, { proxy }: BalancerConfig): ServerStatus["served"] {
+  const { name, state, weight, nominalWeight, up, inUse, hasUncountedConnections } = server;
+  // Only HAProxy reports its requests. The other drivers count the connections of removed servers.
+  const isCounted = !hasUncountedConnections && (proxy.kind === "haproxy" || state === "maint");
+  const status = { name, state, weight: nominalWeight ?? weight, up, inUse };
+  return isCounted || inUse > 0 ? status : { ...status, isInUseUnknown: true };
 }
 
 /** Returns every IP address with a port in `text`, formatted as `ip port`. */

@@ -100,9 +100,38 @@ test("shows an empty pool as in sync only after a script has run, and keeps the 
   expect(status).toMatchObject({ condition: "in step", ok: true, applied: status.version });
   expect(format(status)).toMatch(/^handlers \(handlers\): nothing applied yet/m);
   expect(format(status)).toContain("the proxy keeps any servers");
-  expect(format(status)).not.toContain("live for");
+  expect(format(status)).not.toMatch(/(applied|live) for/);
   reportRun();
   expect(format(await setMembers(members))).toMatch(/^handlers \(handlers\): in sync/m);
+});
+
+test("does not claim that the proxy is empty before a script has succeeded", async () => {
+  const { reportProgress, reportRun, setMembers } = startPool("role=web");
+  vi.spyOn(GenericOldWorkers.prototype, "observe").mockResolvedValue({
+    oldWorkers: 0,
+    servers: [],
+  });
+  onTestFinished(() => vi.restoreAllMocks());
+  expect(format(await setMembers([]))).toContain("Pool web has no ready server yet");
+
+  const members = [createMember("web1", { ip: "10.0.0.2", tags: { role: "web" } })];
+  await setMembers(members);
+  const server = { node: "web1", ip: "10.0.0.2", port: 7946, tags: members[0].tags };
+  reportProgress({ servers: [{ ...server, isJoinPending: true }], isApplied: false });
+  const cause = "the proxy's list is unknown until the handlers succeed";
+  const readServices = async () => (await setMembers(members)).pools[0].services;
+  expect(await readServices()).toMatchObject([{ state: "unknown", cause }]);
+  reportProgress({ error: "update.sh failed" });
+  expect(await readServices()).toMatchObject([
+    { state: "unknown", cause: `${cause}; update.sh failed` },
+  ]);
+  expect((await setMembers(members)).pools[0].servers).toMatchObject([
+    { verdict: "pending", reason: "the handlers have not added it yet" },
+  ]);
+
+  reportProgress({ servers: [server], isApplied: true, error: undefined });
+  reportRun();
+  expect(await readServices()).toMatchObject([{ state: "healthy" }]);
 });
 
 test("includes the scripts in the duration of a change, and counts overlapping runs once", async () => {

@@ -1,6 +1,7 @@
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import type { LbMember } from "../../../../../src/lb/model/membership-view.js";
 import { PoolJudge } from "../../../../../src/lb/reconciler/reporting/pool-judge.js";
+import { formatInUse } from "../../../../../src/lb/report/status.js";
 import { sampleBalancer } from "../../../../support/lb/samples.js";
 import { createSyncedBalancer, VirtualBalancer } from "../../../../support/lb/virtual-balancer.js";
 
@@ -26,6 +27,23 @@ describe("a server in the status", () => {
       ...{ since: expect.any(String), verdict: "serving", reason: null },
     });
   });
+
+  test.for([
+    { kind: "haproxy", live: {}, shown: "0" },
+    { kind: "haproxy", live: { hasUncountedConnections: true }, shown: "-" },
+    { kind: "command", live: {}, shown: "-" },
+    { kind: "command", live: { inUse: 2 }, shown: "2" },
+  ])(
+    "is in use by $shown if a proxy of kind $kind reports $live",
+    async ({ kind, live, shown }) => {
+      const harness = new VirtualBalancer({ proxy: { ...sampleBalancer().proxy, kind } });
+      harness.setMember("web1");
+      await harness.host.until("the balancer is in sync", () => harness.isInSync);
+      Object.assign(harness.proxy.server("web1"), live);
+      await harness.host.advance(5_000);
+      expect(formatInUse(findServer(harness, "web1"))).toBe(shown);
+    },
+  );
 
   test.for([
     { ip: "10.0.0.1", line: "backend 10.0.0.1:80", inFile: true },
