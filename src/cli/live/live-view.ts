@@ -1,6 +1,9 @@
+import { stripVTControlCharacters } from "node:util";
 import { countOccurrences } from "../../base/collections.js";
 import { createDeferred } from "../../base/deferred.js";
 import { pluralize } from "../../base/text/format-text.js";
+import { type Millis, seconds } from "../../base/units.js";
+import { scheduleTimeout } from "../../system/timers.js";
 import type { Terminal, TerminalScreen } from "../command.js";
 import { escapeControlCharacters } from "../output.js";
 import { createColorizer, type TableCell, type TextStyle, truncateToWidth } from "./table.js";
@@ -12,7 +15,7 @@ export interface ScreenFrame {
   readonly header: readonly string[];
   /** Lines that scroll if they do not fit. */
   readonly body: readonly string[];
-  /** The bottom line. It is replaced by an error while the agent is unreachable. */
+  /** The bottom line. It is replaced by an error while the data is stale. */
   readonly footer: string;
 }
 
@@ -27,6 +30,9 @@ export interface LiveView<T> extends Pick<AgentWatchOptions<T>, "connect" | "rea
 
 const quitKeys = ["q", "escape", "ctrl-c", "ctrl-d"];
 
+/** How late a value may be before the previous one is shown as stale. A frozen agent stays connected. */
+const responseTimeout: Millis = seconds(3);
+
 /** Displays `view` and keeps it up to date until the user quits or interrupts. */
 export async function runLiveView<T>(
   view: LiveView<T>,
@@ -35,18 +41,38 @@ export async function runLiveView<T>(
 ) {
   const colorize = createColorizer(terminal.useColours);
   let state: AgentWatchState<T> | undefined;
+  let isOverdue = false;
+  let cancelOverdueTimer: (() => void) | undefined;
   let offset = 0;
   let restore: (() => void) | undefined;
   const { promise: quitRequested, resolve: quit } = createDeferred();
   terminal.onInterrupt(quit);
-  await watchAgent({ ...view, onState }, quitRequested).finally(() => restore?.());
+  await watchAgent({ ...view, onState }, quitRequested).finally(() => {
+    cancelOverdueTimer?.();
+    restore?.();
+  });
 
   function onState(next: AgentWatchState<T>): void {
     state = next;
+    isOverdue = false;
+    cancelOverdueTimer?.();
+    cancelOverdueTimer = scheduleTimeout(view.interval + responseTimeout, onOverdue);
     if (next.kind === "connected") view.onValue?.(next.value);
     // Enter full-screen mode only once there is data, so that a startup error remains visible.
     restore ??= screen.open({ onKey, onResize: draw });
     draw();
+  }
+
+  function onOverdue(): void {
+    isOverdue = true;
+    draw();
+  }
+
+  /** Returns why the last value is stale, if it is. */
+  function describeStaleness(): string | undefined {
+    if (state?.kind === "disconnected")
+      return `agent unreachable: ${escapeControlCharacters(state.reason)}`;
+    return isOverdue ? "agent not responding: this is its last known state" : undefined;
   }
 
   function onKey(key: string): void {
@@ -69,18 +95,16 @@ export async function runLiveView<T>(
     const visible = body.slice(offset, offset + bodyHeight);
     const range =
       body.length > bodyHeight ? ` (${offset + 1}-${offset + bodyHeight} of ${body.length})` : "";
-    const bottomLine =
-      state.kind === "disconnected"
-        ? colorize(
-            truncateToWidth(
-              `agent unreachable: ${escapeControlCharacters(state.reason)}${range}`,
-              columns,
-            ),
-            "red",
-          )
-        : colorize(truncateToWidth(footer + range, columns), "dim");
+    const staleness = describeStaleness();
+    const bottomLine = colorize(
+      truncateToWidth((staleness ?? footer) + range, columns),
+      staleness === undefined ? "dim" : "red",
+    );
+    const content = [...header, ...visible].map((line) =>
+      staleness === undefined ? line : colorize(stripVTControlCharacters(line), "dim"),
+    );
     const padding = new Array<string>(bodyHeight - visible.length).fill("");
-    const lines = [...header, ...visible, ...padding, bottomLine].slice(-rows);
+    const lines = [...content, ...padding, bottomLine].slice(-rows);
     // Overwrite line by line instead of clearing the screen, to avoid flicker.
     terminal.out(`\x1b[H${lines.map((line) => `${line}\x1b[K`).join("\r\n")}\x1b[J`);
   }

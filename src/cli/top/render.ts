@@ -56,7 +56,8 @@ export function renderDashboardFrame(
   colorize: Colorizer,
   maxComponents: number,
 ): ScreenFrame {
-  const now = new Date();
+  // Uptime and running times must not keep counting while the agent is unreachable.
+  const now = new Date(snapshot.at);
   const { balancers, handlers } = snapshot;
   const components = [
     ...sortUnhealthyFirst(balancers ?? [], ({ ok }) => ok).map((balancer) =>

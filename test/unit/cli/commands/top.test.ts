@@ -1,7 +1,7 @@
 import { stripVTControlCharacters } from "node:util";
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { runCommandLine } from "../../../../src/cli/main.js";
-import { renderMemberTable } from "../../../../src/cli/top/render.js";
+import { renderDashboardFrame, renderMemberTable } from "../../../../src/cli/top/render.js";
 import type { LbStatus } from "../../../../src/lb/report/status.js";
 import type { HandlerRun, HandlerStatus } from "../../../../src/observe/handler-run.js";
 import type { LocalAgentInfo, MemberInfo } from "../../../../src/observe/member-info.js";
@@ -251,6 +251,31 @@ test("top refreshes in colour on a TTY until q is pressed", async () => {
   screen.listener?.onKey("q");
   expect(await exitCode).toBe(0);
   expect(screen.listener).toBeUndefined();
+});
+
+test("top marks its data as stale while the agent does not respond", async () => {
+  const fakeAgent = await startFakeAgent();
+  const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${fakeAgent.port}` });
+  const screen = new FakeScreen();
+  terminal.display = screen;
+  terminal.useColours = true;
+  const exitCode = runCommandLine(["top", "-interval=200ms"], terminal);
+  const getFrame = (): string => terminal.stdout.split("\u001b[H").at(-1) ?? "";
+  const green = "\u001b[32m";
+  await eventually("the first frame is drawn", () => getFrame().includes(green));
+  const ask = vi.spyOn(fakeAgent.api, "ask").mockReturnValue(new Promise(() => {}));
+  await eventually("the frame is stale", () => getFrame().includes("agent not responding"));
+  expect(getFrame()).not.toContain(green);
+  ask.mockRestore();
+  screen.listener?.onKey("q");
+  expect(await exitCode).toBe(0);
+});
+
+test("top shows the uptime as of its snapshot", () => {
+  const at = new Date(Date.parse(self.startedAt) + 5_000).toISOString();
+  const snapshot = { at, node: "n1", self, health: 0, members: [], handlers: [], balancers: [] };
+  const { header } = renderDashboardFrame(snapshot, "name", 200, (text) => text, 6);
+  expect(header[0]).toContain("  up 5s  ");
 });
 
 test("top displays a running agent's status and the members that match the filter", async () => {
