@@ -66,9 +66,13 @@ function createScale({ log, unit }: PlotAxis, xs: readonly number[]): uPlot.Scal
   const common = { time: false, ...(log ? { distr: 3 as const } : {}) };
   if (unit === "%") return { ...common, range: [0, 102] };
   const [first, last] = [xs[0], xs.at(-1)];
-  // Pad the range so that the smallest and largest sizes are not on the edge.
+  // Unless the plot is zoomed, pad the range so that the smallest and largest sizes are not on the edge.
   if (log && first !== undefined && last !== undefined) {
-    return { ...common, range: [first * 0.7, last * 1.4] };
+    const isZoomed = (min: number, max: number) => min !== first || max !== last;
+    return {
+      ...common,
+      range: (_chart, min, max) => (isZoomed(min, max) ? [min, max] : [first * 0.7, last * 1.4]),
+    };
   }
   if (first !== undefined || log) return common;
   return { ...common, range: (_chart, _min, max) => [0, max * 1.1 || 1] };
@@ -93,7 +97,11 @@ function createAxis(
   };
   // There are only a few cluster sizes, so each gets its own tick.
   if (axis.log && xs.length > 0) {
-    return { ...base, splits: () => [...xs], filter: (_chart, splits) => splits };
+    return {
+      ...base,
+      splits: (_chart, _axis, min, max) => xs.filter((x) => x >= min && x <= max),
+      filter: (_chart, splits) => splits,
+    };
   }
   return base;
 }

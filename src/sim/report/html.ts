@@ -110,13 +110,13 @@ function renderHeadlines(results: readonly ClusterSizeResult[]): string[] {
     all.count === 0 ? undefined : formatSimTime(all.median);
   return Object.entries({
     members: formatCount(largest.nodes),
-    "join convergence": largest.join && formatSimTime(largest.join.all.median),
-    "killed process detected by all": formatDetection(largest.killed),
-    "host failure detected by all": formatDetection(largest.hostsLost),
-    "user event received by all": formatSimTime(largest.userEvent.all.median),
-    "leave received by all": formatDetection(largest.leaves),
-    "steady UDP per member": `${formatTrafficBytes(largest.steady.udpBytes.median)}/s`,
-    "false positives": formatCount(largest.falseAlarms.members),
+    "join convergence (median)": largest.join && formatSimTime(largest.join.all.median),
+    "killed process detected by all (median)": formatDetection(largest.killed),
+    "host failure detected by all (median)": formatDetection(largest.hostsLost),
+    "user event received by all (median)": formatSimTime(largest.userEvent.all.median),
+    "leave received by all (median)": formatDetection(largest.leaves),
+    "steady UDP per member (median)": `${formatTrafficBytes(largest.steady.udpBytes.median)}/s`,
+    "false positives (total)": formatCount(largest.falseAlarms.members),
   }).flatMap(([label, value]) =>
     value === undefined ? [] : `<div><dt>${label}</dt><dd>${escapeHtml(value)}</dd></div>`,
   );

@@ -50,10 +50,21 @@ export function buildPlots(results: readonly ClusterSizeResult[]): Plot[] {
   ].filter(({ series }) => series.length > 0);
 }
 
+/** Every cluster size is run with the same seeds. */
+function countRuns([first]: readonly ClusterSizeResult[]): number {
+  return first?.seeds.length ?? 0;
+}
+
+/** Returns the sentence that ends the note of a plot of medians, if there are several runs. */
+function describeMedian(results: readonly ClusterSizeResult[]): string {
+  const runs = countRuns(results);
+  return runs > 1 ? ` Each line is the median of ${runs} runs.` : "";
+}
+
 function joinPlot(results: readonly ClusterSizeResult[]): Plot {
   return createTimePlot(
     "Join convergence",
-    "Percentage of members with a complete member list.",
+    `Percentage of members with a complete member list.${describeMedian(results)}`,
     secondsAxis("seconds since the joins started"),
     percentAxis("converged members, %"),
     results.flatMap(({ join, nodes }, colour) =>
@@ -72,14 +83,14 @@ function crashPlots(results: readonly ClusterSizeResult[]): Plot[] {
   return [
     createTimePlot(
       "Failure dissemination",
-      "Percentage of surviving members that have marked a crashed member as failed. Results are aggregated over all crashes.",
+      `Percentage of surviving members that have marked a crashed member as failed, over all crashes of a run.${describeMedian(results)}`,
       secondsAxis("seconds since the crash"),
       percentAxis("members notified, %"),
       crashes.map(({ colour, dashed, ends, label }) => toLine(label, colour, ends.curve, dashed)),
     ),
     createTimePlot(
       "Detection times",
-      "Cumulative percentage of crashes that have been detected by all surviving members.",
+      "Cumulative percentage of crashes that have been detected by all surviving members, over all runs.",
       secondsAxis("seconds since the crash"),
       percentAxis("crashes detected by all, %"),
       crashes.map(({ ends: { all, allTimes }, ...line }) => ({
@@ -104,7 +115,7 @@ function disseminationPlot(results: readonly ClusterSizeResult[]): Plot {
         ];
   return createTimePlot(
     single === undefined ? "User event dissemination" : "Gossip dissemination",
-    "Percentage of members that have received the message.",
+    `Percentage of members that have received the message.${describeMedian(results)}`,
     secondsAxis("seconds since the broadcast"),
     percentAxis("members reached, %"),
     lines,
@@ -119,7 +130,7 @@ function trafficPlot(results: readonly ClusterSizeResult[]): Plot {
   const phaseList = phases.map(({ at, name }) => `${name} ${Math.round(at / 1_000)} s`).join(", ");
   return {
     title: "Traffic over time",
-    note: `Average outgoing UDP and TCP traffic per member${phaseList === "" ? "" : `; phases: ${phaseList}`}.`,
+    note: `Average outgoing UDP and TCP traffic per member${countRuns(results) > 1 ? " in the first run" : ""}${phaseList === "" ? "" : `; phases: ${phaseList}`}.`,
     x: secondsAxis("seconds of virtual time"),
     y: { label: "bytes per second per member", unit: "B/s", log: true },
     xs,
@@ -158,7 +169,7 @@ function sizePlots(results: readonly ClusterSizeResult[]): Plot[] {
   return [
     {
       title: "Bandwidth by cluster size",
-      note: "Outgoing traffic per member while the cluster is idle.",
+      note: `Outgoing traffic per member while the cluster is idle.${describeMedian(results)}`,
       x,
       y: { label: "bytes per second per member", unit: "B/s", log: false },
       xs,
