@@ -3,6 +3,7 @@ import { sortEntriesByKey } from "../base/text/compare-strings.js";
 import type { SentencePart } from "./descriptions.js";
 import { sanitizeText, truncateMiddle } from "./format.js";
 import { usePageActions } from "./hooks.js";
+import { formatTagTerm } from "./member-search.js";
 import type { DisplayStatus } from "./members.js";
 
 /** Renders a sentence in which member names are clickable. */
@@ -31,7 +32,7 @@ export function TagButtons({ tags }: { tags: Readonly<Record<string, string>> })
   return sortEntriesByKey(Object.entries(tags)).map(([key, value]) => {
     const search = (event: MouseEvent) => {
       event.stopPropagation();
-      searchFor(`${key}=${value}`);
+      searchFor(formatTagTerm(key, value));
     };
     return (
       <button key={key} type="button" class="tag" tabIndex={-1} onClick={search}>

@@ -133,12 +133,16 @@ export function sortHighlightedFirst(members: readonly MemberInfo[]): readonly M
   return members.toSorted((a, b) => getRank(a) - getRank(b));
 }
 
-/** Counts the members of a group for every status other than alive, most urgent first. */
+/**
+ * Counts the members of a group for every status other than alive, most urgent first. A status that no
+ * member has is omitted, unless it is in `required`.
+ */
 export function countNonAliveStatuses(
   members: readonly MemberInfo[],
+  required: readonly DisplayStatus[] = [],
 ): readonly { status: DisplayStatus; count: number }[] {
   const counts = countByDisplayStatus(members);
   return displayStatuses
-    .filter((status) => status !== "alive" && counts[status] > 0)
+    .filter((status) => status !== "alive" && (counts[status] > 0 || required.includes(status)))
     .map((status) => ({ status, count: counts[status] }));
 }

@@ -21,6 +21,7 @@ const statusDescriptions: Readonly<Record<DisplayStatus, string>> = {
 
 const shortcuts: readonly (readonly [string, string])[] = [
   ["/", "Search by name, address or tag, such as role=web"],
+  ["Enter", "Open the result of the search"],
   ["← → ↑ ↓", "Select a member"],
   ["Home End", "Select the first or last member"],
   ["Tab", "Move to the next control"],

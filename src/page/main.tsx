@@ -8,12 +8,8 @@ import { HandlersCard } from "./handlers-card.js";
 import { ClockSkewContext, PageActionsContext, useIsNarrowViewport } from "./hooks.js";
 import { LegendDialog } from "./legend.js";
 import { MemberDetails } from "./member-details.js";
-import {
-  emptyMemberSearch,
-  getDisplayStatus,
-  type MemberSearch,
-  markOutMembers,
-} from "./members.js";
+import { emptyMemberSearch, type MemberSearch } from "./member-search.js";
+import { getDisplayStatus, markOutMembers } from "./members.js";
 import { MembersCard } from "./members-card.js";
 import { buildHeadlines, ClusterOverview } from "./overview.js";
 import { AgentEventStreamClient } from "./page-feed.js";

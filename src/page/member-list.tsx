@@ -23,6 +23,8 @@ interface ListProps {
   readonly selected: string | undefined;
   /** Whether to use the phone layout, in which each member takes two lines. */
   readonly isPhone: boolean;
+  readonly sorting: SortOrder;
+  readonly onSort: (sorting: SortOrder) => void;
 }
 
 const rowHeights = { wide: 36, phone: 56 } as const;
@@ -45,12 +47,11 @@ const arrows = { ascending: " ↑", descending: " ↓", none: "" };
 
 /** A virtualised table of members that renders only the visible rows. */
 export const MemberList = memo(function MemberList(props: ListProps): JSX.Element {
-  const { members, self, selected, isPhone } = props;
+  const { members, self, selected, isPhone, sorting, onSort } = props;
   const { select } = usePageActions();
   const rowHeight = isPhone ? rowHeights.phone : rowHeights.wide;
   const [scrollRef, { height }] = useElementSize<HTMLDivElement>();
   const [top, setTop] = useState(0);
-  const [sorting, setSorting] = useState<SortOrder>({ column: "status", descending: false });
   const sortedAs = sorting.descending ? "descending" : "ascending";
   const rows = useMemo(() => sortMembers(members, sorting), [members, sorting]);
   const now = useAgentNow();
@@ -93,7 +94,7 @@ export const MemberList = memo(function MemberList(props: ListProps): JSX.Elemen
       <div class="row head" role="row" aria-rowindex={1}>
         {columns.map(({ column, title }) => {
           const direction = column === sorting.column ? sortedAs : "none";
-          const sort = () => setSorting({ column, descending: direction === "ascending" });
+          const sort = () => onSort({ column, descending: direction === "ascending" });
           return (
             <div key={column} role="columnheader" aria-sort={direction} class={column}>
               <button type="button" onClick={sort}>

@@ -1,21 +1,25 @@
 import type { JSX, RefObject } from "preact";
-import { useMemo, useState } from "preact/hooks";
+import { useMemo, useRef, useState } from "preact/hooks";
 import type { LocalAgentInfo, MemberInfo } from "../observe/member-info.js";
 import { MemberBoard } from "./board.js";
 import { CopyableCommand, suggestJoinCommand } from "./commands.js";
 import { formatNumber, pluralize, sanitizeText } from "./format.js";
-import { useIsNarrowViewport } from "./hooks.js";
+import { useIsNarrowViewport, usePageActions } from "./hooks.js";
 import { StatusIcon, ToggleButton } from "./inline.js";
-import { countNonAliveStatuses, findGroupingTags } from "./lanes.js";
+import { countNonAliveStatuses, findGroupingTags, groupMembersByTag } from "./lanes.js";
 import { MemberList } from "./member-list.js";
 import {
-  countByDisplayStatus,
   createSearchFilter,
-  type DisplayStatus,
   emptyMemberSearch,
   isSearchActive,
-  isUndrained,
   type MemberSearch,
+} from "./member-search.js";
+import {
+  countByDisplayStatus,
+  type DisplayStatus,
+  isUndrained,
+  type SortOrder,
+  sortMembers,
 } from "./members.js";
 
 interface MembersProps {
@@ -33,6 +37,9 @@ const views = { board: "Groups", list: "List" } as const;
 /** Shows the members as a grouped board or as a list. */
 export function MembersCard(props: MembersProps): JSX.Element {
   const { members, self, selected, search, searchInputRef, onSearch } = props;
+  const { select } = usePageActions();
+  const card = useRef<HTMLElement>(null);
+  const [sorting, setSorting] = useState<SortOrder>({ column: "status", descending: false });
   const isPhone = useIsNarrowViewport();
   const [preferredView, setView] = useState<keyof typeof views>();
   const view = preferredView ?? (isPhone ? "list" : "board");
@@ -49,12 +56,26 @@ export function MembersCard(props: MembersProps): JSX.Element {
     const isOn = remaining.length < search.statuses.length;
     onSearch({ ...search, statuses: isOn ? remaining : [...remaining, status] });
   };
+  const onSearchKeyDown = (event: KeyboardEvent) => {
+    if (event.isComposing || !["Enter", "ArrowDown", "ArrowUp"].includes(event.key)) return;
+    const results =
+      view === "board"
+        ? groupMembersByTag(matches, tag).flatMap((lane) => lane.members)
+        : sortMembers(matches, sorting);
+    const named = results.find(({ name }) => name === search.text.trim());
+    const result = named ?? results.at(event.key === "ArrowUp" ? -1 : 0);
+    if (result === undefined) return;
+    event.preventDefault();
+    select(result.name);
+    // The view handles the next arrow keys.
+    card.current?.querySelector<HTMLElement>(".board, .rows")?.focus();
+  };
   return (
-    <section class="card members" aria-label="Members">
+    <section ref={card} class="card members" aria-label="Members">
       <header>
         <h2>{pluralize(members.length, "member")}</h2>
         <fieldset class="counts" aria-label="Filter members by status">
-          {countNonAliveStatuses(members).map(({ status, count }) => (
+          {countNonAliveStatuses(members, search.statuses).map(({ status, count }) => (
             <ToggleButton
               key={status}
               class={status}
@@ -74,7 +95,9 @@ export function MembersCard(props: MembersProps): JSX.Element {
             placeholder="Search members"
             aria-label="Search members by name, address or tag"
             aria-keyshortcuts="/"
+            autocapitalize="none"
             value={search.text}
+            onKeyDown={onSearchKeyDown}
             onInput={(event) => onSearch({ ...search, text: event.currentTarget.value })}
           />
           {view === "board" && tags.length > 0 && (
@@ -111,7 +134,14 @@ export function MembersCard(props: MembersProps): JSX.Element {
       {view === "board" ? (
         <MemberBoard members={matches} self={self.name} selected={selected} tag={tag} />
       ) : (
-        <MemberList members={matches} self={self.name} selected={selected} isPhone={isPhone} />
+        <MemberList
+          members={matches}
+          self={self.name}
+          selected={selected}
+          isPhone={isPhone}
+          sorting={sorting}
+          onSort={setSorting}
+        />
       )}
       {matches.length === 0 && <p class="empty-note">No members match the search.</p>}
       {members.length - counts.left === 1 && !members.some(isUndrained) && (

@@ -77,48 +77,6 @@ export function countByDisplayStatus(members: Iterable<MemberInfo>): Record<Disp
   return counts;
 }
 
-/**
- * The criteria of a member search. Every word in `text` must match, and the member's status must be
- * in `statuses` unless that list is empty.
- */
-export interface MemberSearch {
-  readonly text: string;
-  readonly statuses: readonly DisplayStatus[];
-}
-
-export const emptyMemberSearch: MemberSearch = { text: "", statuses: [] };
-
-export function isSearchActive({ text, statuses }: MemberSearch): boolean {
-  return statuses.length > 0 || text.trim() !== "";
-}
-
-/**
- * Returns a predicate for a search. A term like `role=web` matches a tag; any other term matches a
- * substring of the name, the address or a tag.
- */
-export function createSearchFilter({
-  text,
-  statuses,
-}: MemberSearch): (member: MemberInfo) => boolean {
-  const terms = text.toLowerCase().split(/\s+/).filter(Boolean);
-  return (member) => {
-    if (statuses.length > 0 && !statuses.includes(getDisplayStatus(member))) return false;
-    return terms.every((term) => matchesTerm(member, term));
-  };
-}
-
-function matchesTerm({ name, address, tags }: MemberInfo, term: string): boolean {
-  const equals = term.indexOf("=");
-  if (equals > 0) {
-    const [key, value] = [term.slice(0, equals), term.slice(equals + 1)];
-    return Object.entries(tags).some(
-      ([name, tag]) => name.toLowerCase() === key && tag.toLowerCase().startsWith(value),
-    );
-  }
-  if (name.toLowerCase().includes(term) || address.includes(term)) return true;
-  return Object.entries(tags).some(([key, tag]) => `${key}=${tag}`.toLowerCase().includes(term));
-}
-
 /** A sortable column of the member list. */
 export type SortColumn = keyof typeof sortKeys;
 

@@ -116,6 +116,8 @@ export class ScriptedAgent {
 
   #body(path: string, after: number): unknown {
     switch (path) {
+      case "/healthz":
+        return { ok: true };
       case "/v1/members":
         return [...this.#members.values()];
       case "/v1/self":

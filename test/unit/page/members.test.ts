@@ -2,10 +2,13 @@ import { describe, expect, test } from "vitest";
 import type { MemberInfo } from "../../../src/observe/member-info.js";
 import {
   createSearchFilter,
+  formatTagTerm,
+  isSearchActive,
+} from "../../../src/page/member-search.js";
+import {
   type DisplayMember,
   type DisplayStatus,
   getDisplayStatus,
-  isSearchActive,
   type SortColumn,
   sortMembers,
 } from "../../../src/page/members.js";
@@ -46,7 +49,8 @@ describe("member search", () => {
   test.for<[string, readonly DisplayStatus[], readonly string[]]>([
     ["", [], ["web-10", "web-9", "db-1", "db-2", "old"]],
     ["WEB", [], ["web-10", "web-9"]],
-    ["role=web dc=w", [], ["web-9"]],
+    ["role=web dc=west", [], ["web-9"]],
+    ["role=web dc=w", [], []],
     ["10.9", [], ["db-2"]],
     ["east", [], ["web-10"]],
     ["role=", [], ["web-10", "web-9"]],
@@ -60,6 +64,16 @@ describe("member search", () => {
       expect(matches.map(({ name }) => name)).toEqual(names);
     },
   );
+
+  test("the term for a tag finds only the member that has exactly that tag", () => {
+    const values = ["web", "Web", "web-canary", "web ops", "", "a=b", 'say "hi"', "a\\ b", "a\nb"];
+    const tags = ["role", "my role", "a=b"].flatMap((key) => values.map((value) => [key, value]));
+    const all = tags.map(([key, value]) => createMemberInfo("n", { tags: { [key]: value } }));
+    for (const [index, [key, value]] of tags.entries()) {
+      const text = formatTagTerm(key, value);
+      expect(all.filter(createSearchFilter({ text, statuses: [] })), text).toEqual([all[index]]);
+    }
+  });
 
   test("treats a blank search as inactive", () => {
     expect(isSearchActive({ text: "  ", statuses: [] })).toBe(false);
