@@ -18,7 +18,8 @@ import {
   truncateMiddle,
 } from "./format.js";
 import { memo, useAgentNow } from "./hooks.js";
-import { PoolServerTable } from "./pool-servers.js";
+import { formatServerCount, PoolServerTable } from "./pool-servers.js";
+import { useRemovedServers } from "./removed-servers.js";
 
 interface BalancerProps {
   readonly balancer: BalancerStatus;
@@ -41,6 +42,7 @@ export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JS
   const hasProblem = !ok || problems.length > 0 || alarm !== undefined;
   const card = useRef<HTMLDetailsElement>(null);
   const servers = pools.reduce((sum, pool) => sum + pool.servers.length, 0);
+  const removed = useRemovedServers(pools, now);
   const isSmall = servers > 0 && servers <= maxServersExpanded;
   useEffect(() => {
     if (isSmall && card.current !== null) card.current.open = true;
@@ -69,7 +71,7 @@ export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JS
           {formatPill(balancer, problems, alarm)}
         </span>
         <small>
-          {sanitizeText(kind)}, {pluralize(servers, "server")}
+          {sanitizeText(kind)}, {formatServerCount(servers, [...removed.values()].flat().length)}
           {dryRun && ", dry run (no changes are applied)"}
           {appliedAt !== null &&
             !hasAppliedNothing(balancer) &&
@@ -78,15 +80,27 @@ export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JS
       </summary>
       <Notices balancer={balancer} now={now} />
       {sortedPools.map((pool) => (
-        <PoolServerTable key={pool.name} pool={pool} selected={selected} now={now} />
+        <PoolServerTable
+          key={pool.name}
+          pool={pool}
+          removed={removed.get(pool.name) ?? []}
+          selected={selected}
+          now={now}
+        />
       ))}
       <p class="empty-note">
         {pools.length === 0 && "No pools or services. "}
-        {file === "" ? "Applied by the event handlers." : `Config file: ${sanitizeText(file)}`}
+        {file === "" ? describeHandlerPool(balancer) : `Config file: ${sanitizeText(file)}`}
       </p>
     </details>
   );
 });
+
+function describeHandlerPool(balancer: BalancerStatus): string {
+  return hasAppliedNothing(balancer)
+    ? "The event handlers first run when a server is ready. Until then, the proxy keeps any servers that it had before the agent started."
+    : "Applied by the event handlers. The proxy itself is not checked.";
+}
 
 function formatPill(
   balancer: BalancerStatus,

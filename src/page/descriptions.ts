@@ -1,4 +1,5 @@
 import type { AgentEvent, AgentEventOfKind } from "../observe/agent-event.js";
+import type { HandlerRun } from "../observe/handler-run.js";
 import { formatElapsed, pluralize } from "./format.js";
 
 /** The categories by which the timeline can be filtered. */
@@ -108,9 +109,10 @@ const describers: {
     const cause = `Used by both ${knownAddress} and ${conflictingAddress}; give each agent a unique name with -node`;
     return describe("Members", "bad", ["Duplicate node name ", toMemberLink(node)], cause);
   },
-  told({ count, event, nodes }) {
+  told({ changes, count, event, nodes }) {
     const summary = [...formatMemberLinks(nodes, count), ` ${memberEventLabels[event]}`];
-    if (event === "member-update") return describe("Members", "info", summary, "Tags changed");
+    if (event === "member-update")
+      return describe("Members", "info", summary, ...formatTagChanges(nodes, changes));
     if (event === "member-reap") {
       return describe(
         "Members",
@@ -119,12 +121,7 @@ const describers: {
         "Removed from the member list after the retention period",
       );
     }
-    return describe(
-      "Handlers",
-      "quiet",
-      [`Dispatched ${event} to handlers`],
-      ...formatMemberLinks(nodes, count),
-    );
+    return describe("Handlers", "quiet", [`Emitted ${event}`], ...formatMemberLinks(nodes, count));
   },
   handler({ count, event, failure, nodes, script, took: duration }) {
     const subjects = count > 0 ? [" (", ...formatMemberLinks(nodes, count), ")"] : [];
@@ -133,8 +130,13 @@ const describers: {
       return describe("Handlers", "info", [`Handler ${script} succeeded`], ...cause);
     return describe("Handlers", "bad", [`Handler ${script} failed`], ...cause, `: ${failure}`);
   },
-  applied({ balancer, cause, count, failure, nodes, took: duration, way: method }) {
+  applied({ balancer, cause, count, failure, nodes, target, took: duration, way: method }) {
     const subjects = count > 0 ? [" (", ...formatMemberLinks(nodes, count), ")"] : [];
+    if (target === "virtual-ip")
+      return describe("Balancer", failure === undefined ? "info" : "bad", [
+        `Virtual IP ${cause}`,
+        ...subjects,
+      ]);
     const trigger = [`Trigger: ${cause}`, ...subjects];
     if (failure !== undefined) {
       return describe(
@@ -145,7 +147,7 @@ const describers: {
         ...trigger,
       );
     }
-    const summary = [`Balancer ${balancer} ${applyMethodLabels[method]}`];
+    const summary = [describeBalancerChange(balancer, target, method)];
     const tone = method === "none" ? "quiet" : "info";
     return describe("Balancer", tone, summary, ...trigger, `, took ${formatElapsed(duration)}`);
   },
@@ -265,6 +267,39 @@ const applyMethodLabels = {
   runtime: "updated the proxy without a reload",
   reload: "reloaded the proxy",
 };
+
+/** The agent knows only how a script has exited, and not what it has done to the proxy. */
+function describeBalancerChange(
+  balancer: string,
+  target: "handlers" | "command" | undefined,
+  method: keyof typeof applyMethodLabels,
+): string {
+  if (target === "handlers")
+    return method === "none"
+      ? "The handler pool is in sync"
+      : "The handler pool's scripts succeeded";
+  if (target === "command" && method === "reload")
+    return `The reload command of balancer ${balancer} succeeded`;
+  return `Balancer ${balancer} ${applyMethodLabels[method]}`;
+}
+
+/** Lists the changes of an update, by member if there are several. */
+function formatTagChanges(
+  nodes: readonly string[],
+  changes: readonly string[] = [],
+): SentencePart[] {
+  const changed = nodes.flatMap((node, index) =>
+    changes[index] ? { node, text: changes[index] } : [],
+  );
+  return changed.flatMap(({ node, text }, index) =>
+    nodes.length === 1 ? text : [index === 0 ? "" : "; ", toMemberLink(node), ` (${text})`],
+  );
+}
+
+/** The signal that ended a run is not its cause if the agent has sent it, as after a timeout. */
+export function describeRunResult({ failure, result }: HandlerRun): string {
+  return result === "failed" ? (failure ?? result) : result;
+}
 
 function describe(
   topic: TimelineCategory,

@@ -1,3 +1,5 @@
+import { stripEscapeSequences } from "../base/text/escape-sequences.js";
+
 /**
  * Formats a duration with up to two units: `0.4 ms`, `12 ms`, `1.4 s`, `2 min 3 s`, `3 h 20 min`,
  * `2 d 4 h`.
@@ -69,12 +71,15 @@ export function formatNumber(count: number): string {
   return count.toLocaleString("en");
 }
 
+const graphemes = new Intl.Segmenter();
+
 /**
  * Truncates `text` in the middle, as in `web-3…eu-1`, because the ends of a name are the most
  * distinctive.
  */
 export function truncateMiddle(text: string, maxLength: number): string {
-  const chars = [...text];
+  if (text.length <= maxLength) return text;
+  const chars = Array.from(graphemes.segment(text), ({ segment }) => segment);
   if (chars.length <= maxLength) return text;
   const remaining = maxLength - 1;
   const head = Math.ceil(remaining * 0.6);
@@ -83,8 +88,18 @@ export function truncateMiddle(text: string, maxLength: number): string {
 
 /**
  * Replaces control and bidirectional formatting characters with U+FFFD, so that a malicious name
- * cannot disrupt the display.
+ * cannot disrupt the display. Other format characters remain, because Persian, Indic scripts and emoji
+ * need the zero-width joiner and non-joiner.
  */
 export function sanitizeText(text: string): string {
-  return text.replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, "\u{fffd}");
+  return text.replace(/[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu, "\u{fffd}");
+}
+
+/** Prepares a script's output for display. It keeps the lines, and drops colours and the like. */
+export function sanitizeOutput(output: string): string {
+  const text = stripEscapeSequences(output).replaceAll("\t", "  ").trimEnd();
+  return text
+    .split(/\r*\n|\r/)
+    .map(sanitizeText)
+    .join("\n");
 }

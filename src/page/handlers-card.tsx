@@ -1,9 +1,16 @@
 import type { JSX } from "preact";
 import type { HandlerStatus } from "../observe/handler-run.js";
-import { formatTimeAgo, pluralize, sanitizeText } from "./format.js";
+import { describeRunResult } from "./descriptions.js";
+import {
+  formatCoarseDuration,
+  formatTimeAgo,
+  pluralize,
+  sanitizeOutput,
+  sanitizeText,
+} from "./format.js";
 import { useAgentNow } from "./hooks.js";
 
-/** Shows each event handler's last result and backlog, and the output of a failed run. */
+/** Shows each event handler's current or last run and backlog, and the output of a failed run. */
 export function HandlersCard({ handlers }: { handlers: readonly HandlerStatus[] }): JSX.Element {
   const failing = handlers.filter(hasFailed).length;
   return (
@@ -17,7 +24,7 @@ export function HandlersCard({ handlers }: { handlers: readonly HandlerStatus[] 
         <thead>
           <tr>
             <th scope="col">Handler</th>
-            <th scope="col">Last result</th>
+            <th scope="col">Status</th>
             <th scope="col" class="number">
               Backlog
             </th>
@@ -32,9 +39,8 @@ export function HandlersCard({ handlers }: { handlers: readonly HandlerStatus[] 
 }
 
 function HandlerRows({ handler }: { handler: HandlerStatus }): JSX.Element {
-  const { filters, lastRun, running, script, waiting } = handler;
-  const now = useAgentNow();
-  const output = hasFailed(handler) ? lastRun?.output.trimEnd().replaceAll("\t", "  ") : undefined;
+  const { filters, lastRun, script, waiting } = handler;
+  const output = hasFailed(handler) && sanitizeOutput(lastRun?.output ?? "");
   return (
     <tbody data-handler={script}>
       <tr class={hasFailed(handler) ? "attention" : ""}>
@@ -42,23 +48,34 @@ function HandlerRows({ handler }: { handler: HandlerStatus }): JSX.Element {
           <code>{sanitizeText(script)}</code> <small>{sanitizeText(filters.join(", "))}</small>
         </th>
         <td>
-          {sanitizeText(lastRun?.failure ?? lastRun?.result ?? "none yet")}{" "}
-          <small>
-            {lastRun &&
-              `${sanitizeText(lastRun.event)}, ${formatTimeAgo(now - Date.parse(lastRun.startedAt))}`}
-            {running && " (running now)"}
-          </small>
+          <RunStatus handler={handler} />
         </td>
         <td class="number">{waiting}</td>
       </tr>
       {output && (
         <tr>
           <td colSpan={3}>
-            <pre>{output.split(/\r?\n/).map(sanitizeText).join("\n")}</pre>
+            <pre>{output}</pre>
           </td>
         </tr>
       )}
     </tbody>
+  );
+}
+
+/** A run in progress comes first, because an earlier success says nothing about a script that hangs. */
+function RunStatus({ handler: { lastRun, running } }: { handler: HandlerStatus }): JSX.Element {
+  const now = useAgentNow();
+  const run = running ?? lastRun;
+  if (run === null) return <>no run yet</>;
+  const age = now - Date.parse(run.startedAt);
+  const status = running ? `running for ${formatCoarseDuration(age)}` : describeRunResult(run);
+  const previous = lastRun && `previous run: ${describeRunResult(lastRun)}`;
+  const note = [run.event, running ? previous : formatTimeAgo(age)].filter(Boolean).join(", ");
+  return (
+    <>
+      {sanitizeText(status)} <small>{sanitizeText(note)}</small>
+    </>
   );
 }
 

@@ -10,24 +10,36 @@ export const PageActionsContext = createContext({
 
 export const usePageActions = () => useContext(PageActionsContext);
 
-/** How far the agent's clock is ahead of the browser's, in milliseconds. */
-export const ClockSkewContext = createContext(0);
+export interface AgentClock {
+  /** How far the agent's clock is ahead of the browser's, in milliseconds. */
+  readonly skew: number;
+  /** The browser's time of the last update, if the page's data is stale. */
+  readonly stoppedAt: number | undefined;
+}
 
-/** Like {@link useNow}, but returns the time on the agent's clock. */
-export const useAgentNow = (intervalMillis?: number) =>
-  useNow(intervalMillis) + useContext(ClockSkewContext);
+export const AgentClockContext = createContext<AgentClock>({ skew: 0, stoppedAt: undefined });
+
+/**
+ * Like {@link useNow}, but returns the time on the agent's clock. That time stops while the data is
+ * stale, because nobody knows whether the agent is still up or a script still runs.
+ */
+export function useAgentNow(intervalMillis?: number): number {
+  const now = useNow(intervalMillis);
+  const { skew, stoppedAt } = useContext(AgentClockContext);
+  return (stoppedAt ?? now) + skew;
+}
 
 /**
  * Returns the browser's current time and re-renders every `intervalMillis`, for relative
  * timestamps.
  */
 export function useNow(intervalMillis = 1_000): number {
-  const [now, setNow] = useState(Date.now);
+  const [, setTick] = useState(0);
   useEffect(() => {
-    const timer = setInterval(() => setNow(Date.now()), intervalMillis);
+    const timer = setInterval(() => setTick((tick) => tick + 1), intervalMillis);
     return () => clearInterval(timer);
   }, [intervalMillis]);
-  return now;
+  return Date.now();
 }
 
 /** Returns true if the viewport is as narrow as a phone's. */

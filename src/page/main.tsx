@@ -1,11 +1,16 @@
-import { type JSX, render } from "preact";
+import { type ComponentChildren, type JSX, render } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { isAlarm } from "../lb/report/headlines.js";
 import { BalancerCard } from "./balancer-card.js";
 import { sentenceToPlainText } from "./descriptions.js";
 import { sanitizeText } from "./format.js";
 import { HandlersCard } from "./handlers-card.js";
-import { ClockSkewContext, PageActionsContext, useIsNarrowViewport } from "./hooks.js";
+import {
+  AgentClockContext,
+  PageActionsContext,
+  useAgentNow,
+  useIsNarrowViewport,
+} from "./hooks.js";
 import { LegendDialog } from "./legend.js";
 import { MemberDetails } from "./member-details.js";
 import { emptyMemberSearch, type MemberSearch } from "./member-search.js";
@@ -13,9 +18,12 @@ import { getDisplayStatus, markOutMembers } from "./members.js";
 import { MembersCard } from "./members-card.js";
 import { buildHeadlines, ClusterOverview } from "./overview.js";
 import { AgentEventStreamClient } from "./page-feed.js";
-import type { PageState } from "./state.js";
+import { isStale, type PageState, staleConnectionLabels } from "./state.js";
 import { EventTimeline } from "./timeline.js";
 import { TopBar } from "./top-bar.js";
+
+/** Interval at which the title is recomputed without an update, because a headline can expire. */
+const titleInterval = 60_000;
 
 function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX.Element {
   const [selected, select] = useState<string>();
@@ -33,8 +41,11 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
       ),
     [watched, lb],
   );
-  const alarm = buildHeadlines(state, members).find(isAlarm);
-  const headline = sanitizeText(sentenceToPlainText(alarm?.parts ?? []));
+  const now = useAgentNow(titleInterval);
+  const alarm = buildHeadlines(state, members, now, { hasAges: false }).find(isAlarm);
+  const headline = isStale(connection)
+    ? staleConnectionLabels[connection.kind]
+    : sanitizeText(sentenceToPlainText(alarm?.parts ?? []));
   const member = selected === undefined ? undefined : watched.get(selected);
   const displayed = members.find(({ name }) => name === selected);
   const status = displayed === undefined ? undefined : getDisplayStatus(displayed);
@@ -64,10 +75,10 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
   });
 
   const name = sanitizeText(self?.name ?? "");
-  const isHealthy = alarm === undefined;
+  const title = [headline, name, "gossipd"].filter(Boolean).join(" · ");
   useEffect(() => {
-    if (name !== "") document.title = `${isHealthy ? "" : `${headline} · `}${name} · gossipd`;
-  }, [name, isHealthy, headline]);
+    document.title = title;
+  }, [title]);
 
   const balancers = lb?.balancers.map((balancer) => (
     <BalancerCard key={balancer.name} balancer={balancer} selected={selected} />
@@ -83,13 +94,13 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
       {self === undefined ? (
         <main class="waiting">
           <p>
-            {connection.kind === "lost"
+            {isStale(connection)
               ? `Cannot connect to the agent: ${connection.reason}.`
               : "Connecting to the agent…"}
           </p>
         </main>
       ) : (
-        <main class={connection.kind === "lost" ? "stale" : ""}>
+        <main class={isStale(connection) ? "stale" : ""}>
           <ClusterOverview state={state} self={self} members={members} />
           <div class="now">
             {!isPhone && balancers}
@@ -106,14 +117,9 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
           </div>
           <div class="past">
             {member !== undefined && status !== undefined && (
-              <MemberDetails member={member} status={status} self={self} />
+              <MemberDetails member={member} status={status} self={self} history={history} />
             )}
-            <EventTimeline
-              history={history}
-              members={watched}
-              self={self.name}
-              memberName={selected}
-            />
+            <EventTimeline history={history} self={self.name} memberName={selected} />
           </div>
         </main>
       )}
@@ -128,12 +134,20 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
   );
 }
 
+/** Keeps the clock's identity, so that an update does not redraw everything that shows a time. */
+function AgentClockProvider(props: { state: PageState; children: ComponentChildren }): JSX.Element {
+  const { clockSkew: skew, connection } = props.state;
+  const stoppedAt = isStale(connection) ? connection.since : undefined;
+  const clock = useMemo(() => ({ skew, stoppedAt }), [skew, stoppedAt]);
+  return <AgentClockContext value={clock}>{props.children}</AgentClockContext>;
+}
+
 const root = document.getElementById("page");
 if (root !== null) {
   root.replaceChildren();
   const feed = new AgentEventStreamClient((state) => {
     const app = <App state={state} onRetry={feed.retry} />;
-    render(<ClockSkewContext value={state.clockSkew}>{app}</ClockSkewContext>, root);
+    render(<AgentClockProvider state={state}>{app}</AgentClockProvider>, root);
   });
   void feed.run();
 }

@@ -1,5 +1,6 @@
 import type { ComponentChildren, JSX } from "preact";
-import { useContext } from "preact/hooks";
+import { useMemo } from "preact/hooks";
+import type { EventHistoryEntry } from "../observe/event-history.js";
 import type { LocalAgentInfo } from "../observe/member-info.js";
 import { CopyableCommand, suggestWhyCommand } from "./commands.js";
 import type { SentencePart } from "./descriptions.js";
@@ -10,7 +11,7 @@ import {
   pluralize,
   sanitizeText,
 } from "./format.js";
-import { ClockSkewContext, useNow, usePageActions } from "./hooks.js";
+import { useAgentNow, usePageActions } from "./hooks.js";
 import { StatusIcon, TagButtons, TextWithMemberLinks } from "./inline.js";
 import type { DisplayStatus } from "./members.js";
 import type { TrackedMember } from "./state.js";
@@ -22,14 +23,16 @@ export function MemberDetails(props: {
   member: TrackedMember;
   status: DisplayStatus;
   self: LocalAgentInfo;
+  history: readonly EventHistoryEntry[];
 }): JSX.Element {
-  const { self, status } = props;
-  const { change, info: member, rttSamples } = props.member;
+  const { history, self, status } = props;
+  const { info: member, rttSamples } = props.member;
   const { select } = usePageActions();
-  const now = useNow();
-  const agentNow = now + useContext(ClockSkewContext);
+  const now = useAgentNow();
   const { name, address, tags, rttMillis, lastRttMillis, lastAckedAt, lostProbes } = member;
   const { suspectedBy, suspectedSince } = member;
+  const change = useMemo(() => findLastChange(history, name), [history, name]);
+  const isGone = status === "failed" || status === "left";
   const isSelf = name === self.name;
   const suggestion = isSelf ? undefined : suggestWhyCommand(self, name);
   return (
@@ -37,9 +40,7 @@ export function MemberDetails(props: {
       <header>
         <h2>
           <StatusIcon status={status} />
-          <span class="clip" title={sanitizeText(name)}>
-            {sanitizeText(name)}
-          </span>
+          <span>{sanitizeText(name)}</span>
         </h2>
         <button
           type="button"
@@ -59,7 +60,7 @@ export function MemberDetails(props: {
               {" by "}
               <TextWithMemberLinks parts={toCommaList(suspectedBy)} />
               {suspectedSince !== null &&
-                ` for ${formatCoarseDuration(agentNow - Date.parse(suspectedSince))}`}
+                ` for ${formatCoarseDuration(now - Date.parse(suspectedSince))}`}
             </>
           )}
         </Term>
@@ -72,7 +73,7 @@ export function MemberDetails(props: {
           </Term>
         ) : (
           <>
-            <Term title="RTT">
+            <Term title={isGone ? "Last RTT" : "RTT"}>
               {lastRttMillis === null ? "no recent measurement" : formatElapsed(lastRttMillis)}
               {rttMillis !== null && <small> estimated {formatElapsed(rttMillis)}</small>}
               <RttSparkline rttSamples={rttSamples} />
@@ -80,7 +81,7 @@ export function MemberDetails(props: {
             <Term title="Last ack">
               {lastAckedAt === null
                 ? "none recently"
-                : formatTimeAgo(agentNow - Date.parse(lastAckedAt))}
+                : formatTimeAgo(now - Date.parse(lastAckedAt))}
               {lostProbes > 0 && (
                 <span class="warn"> ({pluralize(lostProbes, "failed probe")})</span>
               )}
@@ -99,6 +100,24 @@ export function MemberDetails(props: {
       {suggestion !== undefined && <CopyableCommand suggestion={suggestion} />}
     </section>
   );
+}
+
+/** Returns the last change of a member's tags or address since it has joined, if it is recorded. */
+export function findLastChange(
+  history: readonly EventHistoryEntry[],
+  name: string,
+): { readonly at: number; readonly description: string } | undefined {
+  for (const { at, deed: event } of history.toReversed()) {
+    if (event.kind === "appeared" && event.node === name) return undefined;
+    if (event.kind === "moved" && event.node === name)
+      return { at, description: `${event.from} → ${event.to}` };
+    if (event.kind !== "told" || event.event !== "member-update") continue;
+    const description = event.changes?.[event.nodes.indexOf(name)];
+    if (description) return { at, description };
+    // An update whose list is truncated may have changed the member too.
+    if (event.count > event.nodes.length) return undefined;
+  }
+  return undefined;
 }
 
 function Term({ title, children }: { title: string; children: ComponentChildren }): JSX.Element {

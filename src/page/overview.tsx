@@ -10,14 +10,17 @@ import {
 } from "../lb/report/headlines.js";
 import { listVerdictsNeedingAttention } from "../lb/report/status.js";
 import type { EventHistoryEntry } from "../observe/event-history.js";
+import type { HandlerStatus } from "../observe/handler-run.js";
 import type { LocalAgentInfo, MemberInfo } from "../observe/member-info.js";
 import {
+  describeRunResult,
   formatMemberLinks,
   formatMemberNames,
   getFailureCause,
   type SentencePart,
 } from "./descriptions.js";
 import {
+  formatClockTime,
   formatCoarseDuration,
   formatNumber,
   formatTimeAgo,
@@ -27,7 +30,7 @@ import {
 import { useAgentNow } from "./hooks.js";
 import { TextWithMemberLinks } from "./inline.js";
 import { type DisplayStatus, getDisplayStatus, isUndrained } from "./members.js";
-import type { PageState } from "./state.js";
+import { isStale, type PageState } from "./state.js";
 
 interface OverviewProps {
   readonly state: PageState;
@@ -44,6 +47,7 @@ const maxTrafficHeadlines = 3;
 export function ClusterOverview({ state, self, members }: OverviewProps): JSX.Element {
   const now = useAgentNow();
   const headlines = buildHeadlines(state, members, now);
+  const { connection } = state;
   const { address, dns = [], encrypted, health, name, startedAt, version } = self;
   const unprotected = self.encryptionTransition ? "encryption not enforced" : "not encrypted";
   const details = [
@@ -56,6 +60,11 @@ export function ClusterOverview({ state, self, members }: OverviewProps): JSX.El
   ];
   return (
     <section class="overview" aria-label="Overview">
+      {isStale(connection) && (
+        <p class="stale-note">
+          <b>Last known state, from {formatClockTime(now)}:</b> {sanitizeText(connection.reason)}.
+        </p>
+      )}
       {headlines.slice(0, maxHeadlines).map(({ detail, parts, tone }, index) => {
         const Line = index === 0 ? "h2" : "p";
         return (
@@ -96,22 +105,23 @@ interface Headline {
  */
 const handlerFailureWindow = 3_600_000;
 
-type HeadlineInput = Pick<PageState, "history" | "lb" | "self">;
+type HeadlineInput = Pick<PageState, "handlers" | "history" | "lb" | "self">;
 
 /**
  * Builds the overview's headlines. The first ones say whether the balancers serve traffic. Then come
  * the problems, ordered by severity, or a single all-clear line if there are none. Planned changes such as drains follow.
  *
- * `now` is on the agent's clock. If it is omitted, the headlines contain no relative times and so
+ * `now` is on the agent's clock. Without `hasAges`, the headlines contain no relative times and so
  * do not change between renders.
  */
 export function buildHeadlines(
-  { history, lb, self }: HeadlineInput,
+  { handlers, history, lb, self }: HeadlineInput,
   members: readonly MemberInfo[],
-  now?: number,
+  now: number,
+  { hasAges } = { hasAges: true },
 ): readonly Headline[] {
   const formatWhen = (at: number | undefined) =>
-    now === undefined || at === undefined ? "" : ` ${formatTimeAgo(now - at)}`;
+    !hasAges || at === undefined ? "" : ` ${formatTimeAgo(now - at)}`;
   const withStatus = (status: DisplayStatus) =>
     members.filter((member) => getDisplayStatus(member) === status);
   const headlines: Headline[] = [];
@@ -136,7 +146,7 @@ export function buildHeadlines(
   for (const balancer of lb?.balancers ?? []) {
     const { name, ok, reason } = balancer;
     const own = listTrafficHeadlines(balancer);
-    const isExplained = (text: string | null) => own.some(({ detail }) => detail === text);
+    const isExplained = (text: string) => own.some(({ detail }) => detail?.includes(text));
     const covered = new Set(own.flatMap(({ nodes }) => nodes));
     const servers = listVerdictsNeedingAttention(balancer);
     const [first] = servers;
@@ -164,7 +174,7 @@ export function buildHeadlines(
     const verb = suspects.length === 1 ? " is suspected" : " are suspected";
     add("warn", ...formatMemberLinks(suspects.map(({ name }) => name)), `${verb}${by}`);
   }
-  for (const { at, failure, script } of findFailedHandlers(history, now)) {
+  for (const { at, failure, script } of findFailedHandlers(handlers, now)) {
     add("warn", `Handler ${script} failed${formatWhen(at)}: ${truncateMiddle(failure, 160)}`);
   }
   const traffic = mergeTrafficHeadlines(lb?.balancers ?? []).slice(0, maxTrafficHeadlines);
@@ -224,20 +234,19 @@ function collectFailures(
   for (const { at, deed: event } of history) {
     const failure = "node" in event ? failures.get(event.node) : undefined;
     if (failure === undefined) continue;
+    // What went wrong before a recovery is not the cause of a later failure.
+    if (event.kind === "appeared" || event.kind === "cleared") failure.cause = "";
     failure.cause = getFailureCause(event) ?? failure.cause;
     if (event.kind === "gone") failure.at = at;
   }
   return [...failures.values()].sort((a, b) => (b.at ?? 0) - (a.at ?? 0));
 }
 
-/** Returns the handlers whose most recent run failed within `handlerFailureWindow`. */
-function findFailedHandlers(history: readonly EventHistoryEntry[], now: number | undefined) {
-  const since = (now ?? history.at(-1)?.at ?? 0) - handlerFailureWindow;
-  const last = new Map<string, { at: number; script: string; failure: string }>();
-  for (const { at, deed: event } of history) {
-    if (event.kind !== "handler" || at < since) continue;
-    if (event.failure === undefined) last.delete(event.script);
-    else last.set(event.script, { at, script: event.script, failure: event.failure });
-  }
-  return [...last.values()];
+/** Returns the configured handlers whose most recent run failed within `handlerFailureWindow`. */
+function findFailedHandlers(handlers: readonly HandlerStatus[], now: number) {
+  return handlers.flatMap(({ lastRun: run, script }) => {
+    if (run?.result !== "failed" && run?.result !== "timed out") return [];
+    const at = Date.parse(run.startedAt) + (run.tookMillis ?? 0);
+    return now - at > handlerFailureWindow ? [] : { at, script, failure: describeRunResult(run) };
+  });
 }

@@ -21,6 +21,16 @@ const maxBackoff = 5_000;
 const streamIdleTimeout = 45_000;
 const requestTimeout = 10_000;
 
+/**
+ * A frozen agent keeps its connections open, so the page asks it for a sign of life at this interval.
+ * The data counts as stale while such a request has been unanswered for `heartbeatTimeout`.
+ */
+const heartbeatInterval = 1_000;
+const heartbeatTimeout = 2_000;
+
+/** Maximum delay of a render. `requestAnimationFrame` does not fire in a hidden tab. */
+const maxRenderDelay = 1_000;
+
 /** Interval for polling RTTs and live proxy state, which are not sent as events. */
 const pollInterval = 5_000;
 /** Clusters with more members than this are polled less often. */
@@ -57,6 +67,8 @@ export class AgentEventStreamClient {
   #backoff = initialBackoff;
   /** Start time of the agent process whose event history is loaded. */
   #historyEpoch: string | undefined;
+  /** When the agent last responded, on the browser's clock. */
+  #respondedAt = Date.now();
   #refreshTimer: number | undefined;
   #hiddenTimer: number | undefined;
   #stream: AbortController | undefined;
@@ -91,20 +103,25 @@ export class AgentEventStreamClient {
     if (this.#renderScheduled) return;
     this.#renderScheduled = true;
     const render = () => {
+      clearTimeout(timer);
+      cancelAnimationFrame(frame);
       this.#renderScheduled = false;
       this.#render(this.#state);
     };
-    // `requestAnimationFrame` does not fire in a hidden tab.
-    if (document.hidden) setTimeout(render, 1_000);
-    else requestAnimationFrame(render);
+    const timer = setTimeout(render, maxRenderDelay);
+    const frame = requestAnimationFrame(render);
   }
 
   async #waitBeforeRetry(reason: string): Promise<void> {
-    const { connection } = this.#state;
-    const since = connection.kind === "lost" ? connection.since : Date.now();
+    const stale = { since: this.#respondedAt, reason };
     const wait = this.#backoff;
     this.#backoff = Math.min(maxBackoff, wait * 1.6);
-    this.#update({ connection: { kind: "lost", since, retryAt: Date.now() + wait, reason } });
+    this.#update({
+      connection:
+        this.#stream?.signal.reason instanceof HiddenTabError
+          ? { kind: "paused", ...stale }
+          : { kind: "lost", ...stale, retryAt: Date.now() + wait },
+    });
     await new Promise<void>((resolve) => {
       this.#cancelBackoff = resolve;
       // A hidden tab does not reconnect until it becomes visible.
@@ -129,8 +146,9 @@ export class AgentEventStreamClient {
       // Events stay buffered in the connection until the snapshot has been loaded.
       await this.#loadSnapshot(stream);
       this.#backoff = initialBackoff;
-      this.#update({ connection: { kind: "live" } });
+      this.#markLive();
       this.#poll(stream).catch((error: unknown) => stream.abort(error));
+      this.#sendHeartbeats(stream).catch((error: unknown) => stream.abort(error));
       for (;;) {
         clearTimeout(idleTimer);
         idleTimer = setTimeout(
@@ -151,6 +169,32 @@ export class AgentEventStreamClient {
     }
   }
 
+  #markLive(): void {
+    this.#respondedAt = Date.now();
+    if (this.#state.connection.kind !== "live") this.#update({ connection: { kind: "live" } });
+  }
+
+  async #sendHeartbeats({ signal }: AbortController): Promise<void> {
+    const markUnresponsive = () => {
+      const reason = "the agent is not responding";
+      this.#update({ connection: { kind: "unresponsive", since: this.#respondedAt, reason } });
+    };
+    for (;;) {
+      await new Promise((resolve) => setTimeout(resolve, heartbeatInterval));
+      const timer = setTimeout(markUnresponsive, heartbeatTimeout);
+      try {
+        const response = await fetch("healthz", { signal, cache: "no-store" });
+        // A reverse proxy can answer in the agent's place.
+        if (response.status >= 500) throw await toResponseError(response);
+        await response.text();
+      } finally {
+        clearTimeout(timer);
+      }
+      signal.throwIfAborted();
+      this.#markLive();
+    }
+  }
+
   #scheduleRefresh(stream: AbortController): void {
     this.#refreshTimer ??= setTimeout(() => {
       this.#refreshTimer = undefined;
@@ -164,7 +208,8 @@ export class AgentEventStreamClient {
         this.#state.members.size > largeClusterSize ? largeClusterPollInterval : pollInterval;
       await new Promise((resolve) => setTimeout(resolve, interval));
       if (stream.signal.aborted) return;
-      if (!document.hidden) await this.#refresh(stream);
+      // A hidden tab polls too, because its title shows the cluster's health.
+      await this.#refresh(stream);
     }
   }
 
@@ -220,7 +265,7 @@ export class AgentEventStreamClient {
     clearTimeout(this.#hiddenTimer);
     if (document.hidden) {
       this.#hiddenTimer = setTimeout(
-        () => this.#stream?.abort(new Error("updates are paused while the tab is hidden")),
+        () => this.#stream?.abort(new HiddenTabError("updates are paused while the tab is hidden")),
         hiddenTabTimeout,
       );
     } else {
@@ -230,6 +275,8 @@ export class AgentEventStreamClient {
     }
   }
 }
+
+class HiddenTabError extends Error {}
 
 class NotFoundError extends Error {}
 
@@ -246,6 +293,8 @@ async function toResponseError(response: Response): Promise<Error> {
 
 /** Returns the reason for a disconnect. `fetch` throws a `TypeError` if it cannot connect. */
 function describeDisconnect(error: unknown): string {
+  if (error instanceof DOMException && error.name === "TimeoutError")
+    return "the request timed out";
   return error instanceof TypeError ? "the connection failed" : getErrorMessage(error);
 }
 

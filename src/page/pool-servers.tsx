@@ -1,36 +1,34 @@
 import type { JSX } from "preact";
-import { useRef, useState } from "preact/hooks";
+import { useState } from "preact/hooks";
 import { formatHostPort } from "../base/cluster/address.js";
 import { compareStrings } from "../base/text/compare-strings.js";
-import { type Millis, minutes } from "../base/units.js";
 import { needsAttention } from "../lb/model/verdict.js";
-import type { PoolStatus, ServerStatus } from "../lb/report/status.js";
+import { formatInUse, type PoolStatus, type ServerStatus } from "../lb/report/status.js";
 import { formatCoarseDuration, pluralize, sanitizeText } from "./format.js";
 import { memo } from "./hooks.js";
 import { MemberName } from "./inline.js";
 
 interface PoolProps {
   readonly pool: PoolStatus;
+  /** The servers that are still shown although the agent no longer reports them. */
+  readonly removed: readonly ServerStatus[];
   readonly selected: string | undefined;
   readonly now: number;
 }
 
 const initialRows = 8;
 
-/** Maximum number of removed servers that a table keeps showing. The oldest are dropped first. */
-const maxRemovedRows = 8;
-
-/** How long a removed server stays in the table. */
-const removedRowTtl: Millis = minutes(5);
-
 /** A table of a pool's servers and their verdicts. Those that need attention come first. */
-export function PoolServerTable({ pool, selected, now }: PoolProps): JSX.Element {
+export function PoolServerTable({ pool, removed, selected, now }: PoolProps): JSX.Element {
   const [rowLimit, setRowLimit] = useState(initialRows);
   const { name, hosts = [], servers, free } = pool;
-  const shown = useRef<readonly ServerStatus[]>([]);
-  shown.current = keepRemovedServers(shown.current, servers, now);
+  // A removed server keeps its place.
+  const shown =
+    removed.length === 0
+      ? servers
+      : [...servers, ...removed].sort((a, b) => compareStrings(a.node, b.node));
   const rank = ({ verdict }: ServerStatus) => Number(needsAttention(verdict));
-  const rows = shown.current.toSorted((a, b) => rank(b) - rank(a));
+  const rows = shown.toSorted((a, b) => rank(b) - rank(a));
   const rest = rows.length - rowLimit;
   return (
     <div class="pool" data-pool={name}>
@@ -39,7 +37,7 @@ export function PoolServerTable({ pool, selected, now }: PoolProps): JSX.Element
           {sanitizeText(name)}{" "}
           <small>
             {hosts.map((host) => `${sanitizeText(host)}, `)}
-            {pluralize(servers.length, "server")}
+            {formatServerCount(servers.length, removed.length)}
             {free > 0 && `, ${pluralize(free, "free slot")}`}
           </small>
         </caption>
@@ -65,6 +63,7 @@ export function PoolServerTable({ pool, selected, now }: PoolProps): JSX.Element
             <ServerRow
               key={`${server.node} ${server.ip} ${server.port}`}
               server={server}
+              isRemoved={removed.includes(server)}
               selected={server.node === selected}
               since={formatCoarseDuration(now - Date.parse(server.since))}
             />
@@ -80,44 +79,27 @@ export function PoolServerTable({ pool, selected, now }: PoolProps): JSX.Element
   );
 }
 
-/**
- * Returns `current` and the servers in `shown` whose members have since been removed, so that
- * a row does not vanish while the operator is looking at it.
- */
-export function keepRemovedServers(
-  shown: readonly ServerStatus[],
-  current: readonly ServerStatus[],
-  now: number,
-): readonly ServerStatus[] {
-  const nodes = new Set(current.map(({ node }) => node));
-  const removed = shown
-    .filter(({ node }) => !nodes.has(node))
-    .map((server): ServerStatus => {
-      if (server.desired === null && server.served === null) return server;
-      const reason = server.verdict === "out" ? server.reason : "removed";
-      const since = new Date(now).toISOString();
-      return { ...server, desired: null, served: null, verdict: "out", reason, since };
-    })
-    .filter(({ since }) => now - Date.parse(since) < removedRowTtl)
-    .sort((a, b) => compareStrings(b.since, a.since));
-  const rows = [...current, ...removed.slice(0, maxRemovedRows)];
-  return removed.length === 0 ? rows : rows.sort((a, b) => compareStrings(a.node, b.node));
+/** Formats the number of a table's rows, such as `1 server` or `1 server and 2 removed`. */
+export function formatServerCount(current: number, removed: number): string {
+  return `${pluralize(current, "server")}${removed > 0 ? ` and ${removed} removed` : ""}`;
 }
 
 interface ServerRowProps {
   readonly server: ServerStatus;
+  readonly isRemoved: boolean;
   readonly selected: boolean;
   readonly since: string;
 }
 
 const ServerRow = memo(function ServerRow(props: ServerRowProps): JSX.Element {
-  const { server, selected, since } = props;
-  const { node, ip, port, reason, served, verdict } = server;
+  const { server, isRemoved, selected, since } = props;
+  const { node, ip, port, reason, verdict } = server;
   const classes = `${needsAttention(verdict) ? "attention" : ""}${selected ? " selected" : ""}`;
   return (
     <tr class={classes} data-server={node} data-verdict={verdict}>
       <th scope="row">
         {node === "" ? <em>unknown</em> : <MemberName name={node} maxLength={40} />}
+        {isRemoved && <span class="badge">removed</span>}
       </th>
       <td class="wide-only">
         <code>{server.isPortUnknown ? ip : formatHostPort(ip, port)}</code>
@@ -128,7 +110,7 @@ const ServerRow = memo(function ServerRow(props: ServerRowProps): JSX.Element {
           {verdict} <small>{sanitizeText(reason ?? "")}</small>
         </span>
       </td>
-      <td class="number wide-only">{served?.inUse}</td>
+      <td class="number wide-only">{formatInUse(server)}</td>
       <td class="number wide-only quiet-text">{since}</td>
     </tr>
   );

@@ -3,21 +3,31 @@ import type { EventHistoryEntry } from "../observe/event-history.js";
 import type { HandlerStatus } from "../observe/handler-run.js";
 import type { LocalAgentInfo, MemberInfo } from "../observe/member-info.js";
 import type { HistoryEntryJson, ServerSentEvents } from "../observe/server-sent-events.js";
-import { getMemberTag } from "./members.js";
 
-export type ConnectionState =
-  | { readonly kind: "connecting" }
-  | { readonly kind: "live" }
-  /**
-   * The connection is down. `since` is when it was lost and `retryAt` is the time of the next
-   * attempt, both on the browser's clock.
-   */
-  | {
-      readonly kind: "lost";
-      readonly since: number;
-      readonly retryAt: number;
-      readonly reason: string;
-    };
+export type ConnectionState = { readonly kind: "connecting" | "live" } | StaleConnection;
+
+/** A state in which the page gets no updates. Its times are on the browser's clock. */
+export type StaleConnection = {
+  /** When the agent last responded. */
+  readonly since: number;
+  readonly reason: string;
+} & (
+  | { readonly kind: "lost"; readonly retryAt: number }
+  /** The connection is open, but the agent has not answered a heartbeat. */
+  | { readonly kind: "unresponsive" }
+  /** The page has closed the connection, because its tab is hidden. */
+  | { readonly kind: "paused" }
+);
+
+export const staleConnectionLabels: Readonly<Record<StaleConnection["kind"], string>> = {
+  lost: "Disconnected",
+  unresponsive: "Not responding",
+  paused: "Paused",
+};
+
+export function isStale(connection: ConnectionState): connection is StaleConnection {
+  return "since" in connection;
+}
 
 /** The page's copy of the cluster state. */
 export interface PageState {
@@ -42,10 +52,6 @@ export interface TrackedMember {
   readonly info: MemberInfo;
   /** Recent RTT samples, at most {@link maxRttSamples}. */
   readonly rttSamples: readonly number[];
-  /**
-   * The last change of tags or address, such as `role: web → db`. `at` is on the browser's clock.
-   */
-  readonly change: { readonly at: number; readonly description: string } | undefined;
 }
 
 export const initialPageState: PageState = {
@@ -158,25 +164,11 @@ function applyEntryToMember(
 function updateTrackedMember(info: MemberInfo, before: TrackedMember | undefined): TrackedMember {
   // Keep the object identity so that memoised components do not re-render.
   if (before !== undefined && JSON.stringify(before.info) === JSON.stringify(info)) return before;
-  const { change, rttSamples = [] } = before ?? {};
+  const rttSamples = before?.rttSamples ?? [];
   const { lastRttMillis: rtt, status } = info;
   const isMeasured = status === "alive" && rtt !== null && rtt !== rttSamples.at(-1);
-  const description = before === undefined ? "" : describeChange(before.info, info);
   return {
     info,
     rttSamples: isMeasured ? [...rttSamples.slice(1 - maxRttSamples), rtt] : rttSamples,
-    change: description === "" ? change : { at: Date.now(), description },
   };
-}
-
-function describeChange(before: MemberInfo, after: MemberInfo): string {
-  const changes: string[] = [];
-  if (before.address !== after.address) changes.push(`${before.address} → ${after.address}`);
-  for (const key of new Set([...Object.keys(before.tags), ...Object.keys(after.tags)])) {
-    const [old, now] = [getMemberTag(before, key), getMemberTag(after, key)];
-    if (old === now) continue;
-    if (old === undefined) changes.push(`${key}=${now} added`);
-    else changes.push(now === undefined ? `${key}=${old} removed` : `${key}: ${old} → ${now}`);
-  }
-  return changes.join(", ");
 }

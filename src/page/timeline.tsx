@@ -4,7 +4,6 @@ import { type EventHistoryEntry, filterHistoryByNode } from "../observe/event-hi
 import {
   describeAgentEvent,
   type EventDescription,
-  type SentencePart,
   type TimelineCategory,
   type TimelineSeverity,
   timelineCategories,
@@ -18,13 +17,11 @@ import {
   sanitizeText,
   truncateMiddle,
 } from "./format.js";
-import { ClockSkewContext, memo, useNow, usePageActions } from "./hooks.js";
+import { AgentClockContext, memo, useAgentNow, usePageActions } from "./hooks.js";
 import { TextWithMemberLinks, ToggleButton } from "./inline.js";
-import type { PageState } from "./state.js";
 
 interface TimelineProps {
   readonly history: readonly EventHistoryEntry[];
-  readonly members: PageState["members"];
   readonly self: string;
   /** Limits the timeline to entries about this member. */
   readonly memberName: string | undefined;
@@ -34,15 +31,14 @@ const pageSize = 80;
 
 /** Lists events and their causes, newest first. */
 export const EventTimeline = memo(function EventTimeline(props: TimelineProps): JSX.Element {
-  const { history, members, self, memberName } = props;
+  const { history, self, memberName } = props;
   const { select } = usePageActions();
-  const clockSkew = useContext(ClockSkewContext);
   const [topic, setTopic] = useState<TimelineCategory>();
   const toggleTopic = (clicked: TimelineCategory) =>
     setTopic(topic === clicked ? undefined : clicked);
   const [showAll, setShowAll] = useState(false);
   const [rowLimit, setRowLimit] = useState(pageSize);
-  const now = Math.floor((useNow(5_000) + clockSkew) / 5_000) * 5_000;
+  const now = Math.floor(useAgentNow(5_000) / 5_000) * 5_000;
   const related = useMemo(() => filterByMember(history, memberName), [history, memberName]);
   const rows = useMemo(() => {
     return related
@@ -90,7 +86,7 @@ export const EventTimeline = memo(function EventTimeline(props: TimelineProps): 
             key={entry.seq}
             entry={entry}
             description={description}
-            note={describeMemberUpdate(entry, members, clockSkew)}
+            age={formatTimeAgo(now - entry.at)}
             day={getDaySeparator(rows[index - 1]?.entry, entry)}
           />
         ))}
@@ -118,22 +114,6 @@ function filterByMember(
 }
 
 /**
- * Returns the change that the page observed for a `member-update` entry, which itself carries no
- * details.
- */
-function describeMemberUpdate(
-  { at, deed: event }: EventHistoryEntry,
-  members: PageState["members"],
-  clockSkew: number,
-): string {
-  if (event.kind !== "told" || event.event !== "member-update" || event.nodes.length !== 1)
-    return "";
-  const change = members.get(event.nodes[0] ?? "")?.change;
-  if (change === undefined || Math.abs(change.at + clockSkew - at) > 15_000) return "";
-  return change.description;
-}
-
-/**
  * Returns the date to show above an entry if it differs from the date of the `newer` entry.
  * Otherwise returns an empty string.
  */
@@ -145,30 +125,28 @@ function getDaySeparator(newer: EventHistoryEntry | undefined, { at }: EventHist
 interface TimelineItemProps {
   readonly entry: EventHistoryEntry;
   readonly description: EventDescription;
-  readonly note: string;
   readonly day: string;
+  readonly age: string;
 }
 
 const TimelineItem = memo(function TimelineItem(props: TimelineItemProps): JSX.Element {
-  const { entry, description, note, day } = props;
-  const clockSkew = useContext(ClockSkewContext);
+  const { entry, description, day, age } = props;
   const { summary, cause, tone } = description;
-  const causeParts: readonly SentencePart[] = note === "" ? cause : [note];
   return (
     <>
       {day !== "" && <li class="day">{day}</li>}
       <li class={tone} data-kind={entry.deed.kind}>
         <time
           dateTime={new Date(entry.at).toISOString()}
-          title={`${formatLocalDate(entry.at)}, ${formatTimeAgo(Date.now() + clockSkew - entry.at)}`}
+          title={`${formatLocalDate(entry.at)}, ${age}`}
         >
           {formatClockTime(entry.at)}
         </time>
         <p>
           <TextWithMemberLinks parts={summary} />
-          {causeParts.length > 0 && (
+          {cause.length > 0 && (
             <small>
-              <TextWithMemberLinks parts={causeParts} />
+              <TextWithMemberLinks parts={cause} />
             </small>
           )}
         </p>
@@ -223,6 +201,8 @@ const ActivityStrip = memo((props: { history: readonly EventHistoryEntry[]; now:
   const { history, now } = props;
   const range = chooseTimeRange(history, now);
   const slots = bucketByTime(history, now, range, slotCount);
+  const isStale = useContext(AgentClockContext).stoppedAt !== undefined;
+  const shown = slots.reduce((sum, { total }) => sum + total, 0);
   const maxTotal = Math.max(4, ...slots.map(({ total }) => total));
   return (
     <figure class="activity">
@@ -230,7 +210,7 @@ const ActivityStrip = memo((props: { history: readonly EventHistoryEntry[]; now:
         viewBox={`0 0 ${slotCount} ${height}`}
         preserveAspectRatio="none"
         role="img"
-        aria-label={`${pluralize(history.length, "event")} in the last ${formatCoarseDuration(range)}`}
+        aria-label={`${pluralize(shown, "event")} in the last ${formatCoarseDuration(range)}`}
       >
         {slots.map(({ from, counts, total }, index) => {
           const x = index + 0.1;
@@ -254,8 +234,8 @@ const ActivityStrip = memo((props: { history: readonly EventHistoryEntry[]; now:
         })}
       </svg>
       <figcaption>
-        <span>{formatCoarseDuration(range)} ago</span>
-        <span>now</span>
+        <span>{isStale ? formatClockTime(now - range) : `${formatCoarseDuration(range)} ago`}</span>
+        <span>{isStale ? formatClockTime(now) : "now"}</span>
       </figcaption>
     </figure>
   );

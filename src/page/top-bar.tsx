@@ -2,7 +2,7 @@ import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { formatCoarseDuration, sanitizeText } from "./format.js";
 import { useNow } from "./hooks.js";
-import type { ConnectionState } from "./state.js";
+import { type ConnectionState, isStale, staleConnectionLabels } from "./state.js";
 
 type Theme = "system" | "light" | "dark";
 
@@ -77,13 +77,13 @@ function ThemeButton(): JSX.Element {
   );
 }
 
-/** Shows whether the page is live, or for how long it has been disconnected. */
+/** Shows whether the page is live, or for how long it has had no updates. */
 function ConnectionStatus({
   connection,
   onRetry,
 }: Pick<TopBarProps, "connection" | "onRetry">): JSX.Element {
   const now = useNow();
-  if (connection.kind !== "lost") {
+  if (!isStale(connection)) {
     return (
       <div class="connection" role="status" data-connection={connection.kind}>
         <i aria-hidden="true" />
@@ -91,22 +91,27 @@ function ConnectionStatus({
       </div>
     );
   }
-  const wait = Math.max(0, Math.ceil((connection.retryAt - now) / 1_000));
   return (
-    <div class="connection" data-connection="lost" title={connection.reason}>
+    <div class="connection stale" data-connection={connection.kind} title={connection.reason}>
       <i aria-hidden="true" />
       <span>
-        Disconnected
+        {staleConnectionLabels[connection.kind]}
         <span class="wide-only">
           {` for ${formatCoarseDuration(now - connection.since)}`}
-          {wait === 0 ? ", reconnecting" : `, retrying in ${wait} s`}
+          {connection.kind === "lost" && formatRetry(connection.retryAt - now)}
         </span>
       </span>
-      <button type="button" class="quiet" onClick={onRetry}>
-        Retry
-      </button>
+      {connection.kind === "lost" && (
+        <button type="button" class="quiet" onClick={onRetry}>
+          Retry
+        </button>
+      )}
     </div>
   );
+}
+
+function formatRetry(delayMillis: number): string {
+  return delayMillis > 0 ? `, retrying in ${Math.ceil(delayMillis / 1_000)} s` : ", reconnecting";
 }
 
 /**

@@ -73,7 +73,7 @@ test("the page shows joins, tag changes, graceful leaves and failures (with thei
   // Member events are coalesced, so wait for the join to be dispatched. An earlier tag change would
   // be merged into it.
   await page.getByLabel("Verbose").check();
-  await waitForTimeline(page, /Dispatched member-join to handlers.*web/);
+  await waitForTimeline(page, /Emitted member-join.*web/);
 
   await page.click('.board [data-member="web"]');
   const details = page.locator('[data-details="web"]');
@@ -99,6 +99,44 @@ test("the page shows joins, tag changes, graceful leaves and failures (with thei
   expect(getPageViolations(page)).toEqual({ externalRequests: [], errors: [] });
 });
 
+test("each update in the events keeps its own change, also after a reload", async () => {
+  await startHttpAgent();
+  const web = await start("web", 2, "-tag=state=ready");
+  const page = await openPage(browser, url);
+  await page.getByLabel("Verbose").check();
+  await waitForTimeline(page, /Emitted member-join.*web/);
+  const readUpdates = () =>
+    page.locator(".timeline li", { hasText: "web updated" }).locator("small").allTextContents();
+  await web.cli(["tags", "-set", "state=draining"]);
+  await expect.poll(readUpdates).toHaveLength(1);
+  await web.cli(["tags", "-set", "state=ready"]);
+  const changes = ["state: draining → ready", "state: ready → draining"];
+  await expect.poll(readUpdates).toEqual(changes);
+  await page.reload();
+  await expect.poll(readUpdates).toEqual(changes);
+  await page.click('.board [data-member="web"]');
+  await page.locator(".details").getByText("state: draining → ready").waitFor();
+});
+
+test("the page marks its data as stale while the agent is frozen, and stops the uptime", async () => {
+  const agent = await startHttpAgent();
+  const page = await openPage(browser, url);
+  agent.signal("SIGSTOP");
+  try {
+    // Without heartbeats, the first sign would be a request that times out and ends the connection.
+    await page.waitForSelector('[data-connection="unresponsive"]');
+    await expect.poll(() => page.title()).toBe("Not responding · n1 · gossipd");
+    expect(await page.textContent(".stale-note")).toMatch(/^Last known state, from [\d:]+: /);
+    const vitals = await page.textContent(".vitals");
+    await page.waitForSelector('[data-connection="lost"]');
+    expect(await page.textContent(".vitals")).toBe(vitals);
+  } finally {
+    agent.signal("SIGCONT");
+  }
+  await expect.poll(() => page.title()).toBe("n1 · gossipd");
+  expect(await page.locator(".stale, .stale-note").count()).toBe(0);
+});
+
 test("the page identifies itself when it lists the members, so that it is not taken for a script", async () => {
   await startHttpAgent();
   const page = await openPage(browser, url);
@@ -115,6 +153,7 @@ test("the page reports a lost connection and recovers when the agent restarts", 
   await first.end();
   await page.waitForSelector('[data-connection="lost"]');
   expect(await page.textContent(".connection")).toMatch(/^Disconnected for \d+ s/);
+  await expect.poll(() => page.title()).toBe("Disconnected · n1 · gossipd");
   // The last known state stays visible.
   expect(await page.locator(".board [data-member]").count()).toBe(2);
 

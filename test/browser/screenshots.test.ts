@@ -4,8 +4,8 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { Browser, BrowserContextOptions, Page } from "playwright-core";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { HandlerStatus } from "../../src/observe/handler-run.js";
 import { startBrowser } from "../support/page/browser.js";
+import { createHandlerStatus } from "../support/page/handler-status.js";
 import { openPage } from "../support/page/open-page.js";
 import {
   createDegradedAgent,
@@ -35,7 +35,7 @@ interface Screenshot {
 const screenshots: readonly Screenshot[] = [
   {
     name: "five-light",
-    createAgent: () => Object.assign(createHealthyAgent(), { handlers: [makeHandlerStatus()] }),
+    createAgent: () => Object.assign(createHealthyAgent(), { handlers: [createHandlerStatus()] }),
     options: { viewport: { width: 1280, height: 850 } },
     prepare: (page) => page.waitForSelector("[data-handler]"),
   },
@@ -53,39 +53,6 @@ const screenshots: readonly Screenshot[] = [
     prepare: (page) => page.waitForSelector(".board .dot"),
   },
 ];
-
-/** Returns the status of the handler whose run appears in the healthy agent's history. */
-function makeHandlerStatus(): HandlerStatus {
-  const handler = { script: "/etc/gossipd/notify.sh", filters: ["member-update", "member-failed"] };
-  const startedAt = new Date(Date.now() - 300_000).toISOString();
-  return {
-    ...handler,
-    kind: "event",
-    retries: false,
-    running: null,
-    waiting: 0,
-    resting: null,
-    counts: { runs: 1, failures: 0, timeouts: 0, retries: 0, givenUp: 0 },
-    times: { sumMillis: 84, buckets: [] },
-    lastRun: {
-      ...handler,
-      id: 1,
-      event: "member-update",
-      nodes: ["web-1"],
-      count: 1,
-      startedAt,
-      tookMillis: 84,
-      attempt: 1,
-      cause: "event",
-      result: "ok",
-      failure: null,
-      exitStatus: 0,
-      output: "",
-    },
-    lastSuccessAt: startedAt,
-    seen: null,
-  };
-}
 
 let browser: Browser;
 beforeAll(async () => {

@@ -3,6 +3,11 @@ import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import { defaultWaitTimeout, eventually } from "../support/harness/waiting.js";
 import { createMemberInfo } from "../support/members.js";
 import { startBrowser } from "../support/page/browser.js";
+import {
+  findClippedText,
+  findLowContrastText,
+  findOverlappingCells,
+} from "../support/page/layout-checks.js";
 import { getPageViolations, openPage } from "../support/page/open-page.js";
 import {
   createDegradedAgent,
@@ -128,12 +133,6 @@ test.for([
     expect(await readShape("failed")).not.toBe(await readShape("suspected"));
   },
 );
-
-const findOverlappingCells = `[...document.querySelectorAll(".cell")]
-  .map((cell) => ({ name: cell.dataset.member, box: cell.getBoundingClientRect() }))
-  .filter(({ box: a }, index, cells) => cells.slice(index + 1).some(({ box: b }) =>
-    a.left < b.right && b.left < a.right && a.top < b.bottom && b.top < a.bottom))
-  .map(({ name }) => name)`;
 
 test("shows a copyable join command when the agent has no peers", async () => {
   const page = await open(new ScriptedAgent([createMemberInfo("edge-1")]));
@@ -444,6 +443,8 @@ test("closes the event stream in a hidden tab and reopens it when the tab is vis
   await scripted.start();
   const page = await (await browser.newContext()).newPage();
   await page.clock.install();
+  // A jump of the clock would otherwise time out the requests that happen to be in flight.
+  await page.addInitScript("AbortSignal.timeout = () => new AbortController().signal");
   await page.goto(scripted.url);
   await page.waitForSelector('[data-connection="live"]');
   const setVisibility = (state: "hidden" | "visible") =>
@@ -454,14 +455,39 @@ test("closes the event stream in a hidden tab and reopens it when the tab is vis
   await setVisibility("hidden");
   await page.clock.fastForward(30_000);
   expect(scripted.streams).toBe(1);
+  // The mock sends no keep-alives, so an event must keep the stream from timing out.
+  scripted.recordEvent({ kind: "appeared", node: "new", address: "10.0.0.9:7946", incarnation: 1 });
+  await page.waitForSelector('.timeline [data-kind="appeared"]');
   await page.clock.fastForward(40_000);
   await eventually("the stream is closed", () => scripted.streams === 0);
   await page.clock.fastForward(600_000);
-  expect(await page.getAttribute("[data-connection]", "data-connection")).toBe("lost");
+  await page.waitForSelector('[data-connection="paused"]');
+  await expect.poll(() => page.title()).toBe("Paused · edge-1 · gossipd");
   expect(scripted.streams).toBe(0);
   await setVisibility("visible");
   await page.waitForSelector('[data-connection="live"]');
+  await expect.poll(() => page.title()).toBe("edge-1 · gossipd");
   expect(scripted.streams).toBe(1);
+});
+
+test("does not take the error page of a reverse proxy for the agent's sign of life", async () => {
+  const page = await open(createHealthyAgent());
+  await page.route("**/healthz", (route) => route.fulfill({ status: 504, body: "Timeout" }));
+  await page.waitForSelector('[data-connection="lost"]');
+});
+
+test("keeps the title of a hidden tab current when a problem ends without an event", async () => {
+  const scripted = createHealthyAgent();
+  const { lb } = scripted;
+  scripted.lb = { ...lb, balancers: [{ ...lb.balancers[0], ok: false, reason: "no socket" }] };
+  const page = await open(scripted);
+  await expect.poll(() => page.title()).toContain("changes are not applied");
+  await page.evaluate(`
+    Object.defineProperty(document, "hidden", { value: true });
+    document.dispatchEvent(new Event("visibilitychange"));
+  `);
+  scripted.lb = lb;
+  await expect.poll(() => page.title()).toBe("edge-1 · gossipd");
 });
 
 test("shows the hosts of a service and every rejected claim", async () => {
@@ -537,34 +563,3 @@ test.for([12, 60, 200])(
     }
   },
 );
-
-const findClippedText = `[...document.querySelectorAll("main *")]
-  .filter((element) => element.checkVisibility() && !element.matches(".hidden, input, select"))
-  .filter((element) => getComputedStyle(element).overflowX === "hidden")
-  .filter((element) => element.scrollWidth > element.clientWidth)
-  .map((element) => element.textContent)`;
-
-/** A script that returns the text whose contrast ratio is below 4.5:1 (WCAG 2.1, 1.4.3). */
-const findLowContrastText = `(() => {
-  const part = (value) => {
-    const share = value / 255;
-    return share <= 0.04045 ? share / 12.92 : ((share + 0.055) / 1.055) ** 2.4;
-  };
-  const brightness = ([red, green, blue]) =>
-    0.2126 * part(red) + 0.7152 * part(green) + 0.0722 * part(blue) + 0.05;
-  const numbers = (colour) => colour.match(/[\\d.]+/g).map(Number);
-  const behind = (element) => {
-    const colour = numbers(getComputedStyle(element).backgroundColor);
-    return colour[3] === 0 ? behind(element.parentElement) : colour;
-  };
-  const hasText = ({ childNodes }) =>
-    [...childNodes].some((node) => node.nodeType === Node.TEXT_NODE && node.data.trim() !== "");
-  return [...document.querySelectorAll("body :not(script, style, svg *, .hidden, option)")]
-    .filter((element) => hasText(element) && element.checkVisibility())
-    .filter((element) => {
-      const text = brightness(numbers(getComputedStyle(element).color));
-      const ground = brightness(behind(element));
-      return Math.max(text, ground) / Math.min(text, ground) < 4.5;
-    })
-    .map((element) => element.className + ": " + element.textContent);
-})()`;

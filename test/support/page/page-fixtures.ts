@@ -9,6 +9,7 @@ import type { AgentEvent } from "../../../src/observe/agent-event.js";
 import type { MemberInfo } from "../../../src/observe/member-info.js";
 import { balancerStatus, serverStatus } from "../lb/balancer-status.js";
 import { createMemberInfo } from "../members.js";
+import { createHandlerStatus } from "./handler-status.js";
 import { ScriptedAgent } from "./scripted-agent.js";
 
 /** Returns five healthy members. */
@@ -176,6 +177,15 @@ export function createDegradedAgent(now = Date.now()): ScriptedAgent {
   const agent = new ScriptedAgent(members, { settled: false, encrypted: true });
   for (const [age, event] of degradedHistory) agent.recordEvent(event, now - age);
   agent.lb = makeLbStatus(now);
+  agent.handlers = [
+    createHandlerStatus({
+      event: "member-failed",
+      startedAt: toIsoString(now - 41_000),
+      result: "failed",
+      failure: "exit status 2",
+      output: "smtp.internal: connection refused\n",
+    }),
+  ];
   return agent;
 }
 
@@ -202,7 +212,16 @@ const degradedHistory: readonly (readonly [number, AgentEvent])[] = [
       version: "5f0c2ad81b7e",
     },
   ],
-  [301_000, { kind: "told", event: "member-update", nodes: ["web-1"], count: 1 }],
+  [
+    301_000,
+    {
+      kind: "told",
+      event: "member-update",
+      nodes: ["web-1"],
+      count: 1,
+      changes: ["version: 1.4.1 → 1.4.2"],
+    },
+  ],
   [300_700, { kind: "handler", run: 6, event: "member-update", nodes: ["web-1"], ...handler }],
   [96_000, { kind: "stalled", node: "edge-1", how: "busy", took: 740 }],
   [

@@ -105,10 +105,23 @@ const cases: readonly (readonly [AgentEvent, string])[] = [
     },
     "web rejoined: Address 10.0.0.3:7946 (was 10.0.0.2:7946); previous status: failed",
   ],
-  [{ kind: "told", event: "member-update", nodes: ["web"], count: 1 }, "web updated: Tags changed"],
+  [
+    { kind: "told", event: "member-update", nodes: ["web"], count: 1, changes: ["a: 1 → 2"] },
+    "web updated: a: 1 → 2",
+  ],
+  [
+    {
+      kind: "told",
+      event: "member-update",
+      nodes: ["a", "b"],
+      count: 2,
+      changes: ["x=1 added", "x=2 added"],
+    },
+    "a and b updated: a (x=1 added); b (x=2 added)",
+  ],
   [
     { kind: "told", event: "member-join", nodes: ["a", "b", "c"], count: 3 },
-    "Dispatched member-join to handlers: a, b and c",
+    "Emitted member-join: a, b and c",
   ],
   [handler, "Handler notify.sh succeeded: Event member-failed (web), took 84 ms"],
   [
@@ -118,6 +131,24 @@ const cases: readonly (readonly [AgentEvent, string])[] = [
   [
     applied,
     "Balancer edge reloaded the proxy: Trigger: members changed (a, b and 38 more), took 212 ms",
+  ],
+  [
+    { ...applied, balancer: "handlers", target: "handlers", nodes: ["a"], count: 1 },
+    "The handler pool's scripts succeeded: Trigger: members changed (a), took 212 ms",
+  ],
+  [
+    { ...applied, target: "command", nodes: ["a"], count: 1 },
+    "The reload command of balancer edge succeeded: Trigger: members changed (a), took 212 ms",
+  ],
+  [
+    {
+      ...applied,
+      target: "virtual-ip",
+      way: "runtime",
+      cause: "10.0.0.9/24 taken: no holder",
+      count: 0,
+    },
+    "Virtual IP 10.0.0.9/24 taken: no holder",
   ],
   [
     { ...applied, failure: "unknown keyword 'sever'", nodes: [], count: 0 },

@@ -7,6 +7,7 @@ import { buildHeadlines } from "../../../src/page/overview.js";
 import { initialPageState, type PageState } from "../../../src/page/state.js";
 import { balancerStatus, serverStatus } from "../../support/lb/balancer-status.js";
 import { createMemberInfo } from "../../support/members.js";
+import { createHandlerStatus } from "../../support/page/handler-status.js";
 
 const now = 10_000_000;
 const self = { joined: true, isolated: false } as LocalAgentInfo;
@@ -22,7 +23,6 @@ const lost = {
   nacks: 0,
   unheard: false,
 } as const;
-const ran = { kind: "handler", run: 1, event: "state", nodes: [], count: 0, took: 1 } as const;
 
 function headlines(
   members: readonly MemberInfo[],
@@ -55,6 +55,15 @@ test("reports a failure with its member, age and cause", () => {
     "bad: b failed 5 s ago: accepts connections but does not respond",
   ]);
   expect(headlines([a, failed(b)])).toEqual(["bad: b failed"]);
+});
+
+test("does not explain a failure with a probe from before the member's recovery", () => {
+  const past = [
+    [900, { ...lost, node: "b", tcp: "silent" }],
+    [899, { kind: "cleared", node: "b", why: "refuted", incarnation: 2, after: 1_000 }],
+    [5, { ...gone, node: "b", why: "told" }],
+  ] as const;
+  expect(headlines([a, failed(b)], past)).toEqual(["bad: b failed 5 s ago"]);
 });
 
 test("lists the most recent of several failures first", () => {
@@ -106,24 +115,31 @@ function pool(overrides: Parameters<typeof serverStatus>[1]): Partial<BalancerSt
   return { pools: [{ name: "web", servers: [serverStatus("b", overrides)], free: 0 }] };
 }
 
-test("shows a headline for a failed handler until it succeeds or an hour has passed", () => {
-  const bad: AgentEvent = { ...ran, script: "lb.sh", failure: "exit status 2" };
-  const good: AgentEvent = { ...ran, script: "lb.sh" };
-  expect(headlines([a, b], [[9, bad]])).toEqual([
-    "warn: Handler lb.sh failed 9 s ago: exit status 2",
-  ]);
-  const allClear = ["good: All 2 members are alive"];
-  const past = [
-    [9, bad],
-    [5, good],
-  ] as const;
-  expect(headlines([a, b], past)).toEqual(allClear);
-  expect(headlines([a, b], [[4_000, bad]])).toEqual(allClear);
+test.for([
+  [9, "failed", "exit status 2", "warn: Handler lb.sh failed 9 s ago: exit status 2"],
+  [9, "timed out", "signal: terminated", "warn: Handler lb.sh failed 9 s ago: timed out"],
+  [9, "ok", null, "good: All 2 members are alive"],
+  [4_000, "failed", "exit status 2", "good: All 2 members are alive"],
+] as const)(
+  "a handler whose last run ended %i s ago as %s (%s) gives the headline %s",
+  ([age, result, failure, expected]) => {
+    const startedAt = new Date(now - age * 1_000 - 30_000).toISOString();
+    const run = { script: "lb.sh", startedAt, tookMillis: 30_000, result, failure };
+    expect(headlines([a, b], [], { handlers: [createHandlerStatus(run)] })).toEqual([expected]);
+  },
+);
+
+test("does not report the failure of a handler that is no longer configured", () => {
+  const run = { kind: "handler", run: 1, event: "state", nodes: [], count: 0, took: 1 } as const;
+  const past = [[9, { ...run, script: "lb.sh", failure: "exit status 127" }]] as const;
+  expect(headlines([a, b], past)).toEqual(["good: All 2 members are alive"]);
 });
 
-test("omits relative times from headlines when the current time is not given", () => {
+test("omits relative times from headlines on request", () => {
   const history = [{ seq: 1, at: 1, deed: { ...gone, node: "b", why: "refused" } as const }];
-  const [first] = buildHeadlines({ ...initialPageState, self, history }, [a, failed(b)]);
+  const [first] = buildHeadlines({ ...initialPageState, self, history }, [a, failed(b)], now, {
+    hasAges: false,
+  });
   expect(sentenceToPlainText(first?.parts ?? [])).toBe("b failed: connection refused");
 });
 

@@ -7,12 +7,14 @@ import { formatMemberNames } from "../../../src/page/descriptions.js";
 import {
   formatElapsed,
   formatTimeAgo,
+  sanitizeOutput,
   sanitizeText,
   truncateMiddle,
 } from "../../../src/page/format.js";
+import { findLastChange } from "../../../src/page/member-details.js";
 import { markOutMembers } from "../../../src/page/members.js";
 import { EventStreamReader } from "../../../src/page/page-feed.js";
-import { keepRemovedServers } from "../../../src/page/pool-servers.js";
+import { findRemovedServers } from "../../../src/page/removed-servers.js";
 import { bucketByTime, chooseTimeRange } from "../../../src/page/timeline.js";
 import { balancerStatus, serverStatus } from "../../support/lb/balancer-status.js";
 import { createMemberInfo } from "../../support/members.js";
@@ -32,21 +34,52 @@ test.for<[Verdict[], boolean]>([
   expect(member?.isOut === true).toBe(isOut);
 });
 
-test("keeps a removed server in its table for five minutes, or until its member returns", () => {
+test("keeps a removed server as it was reported, for five minutes or until its member returns", () => {
   const failed = serverStatus("a", {
     desired: { admission: "out", cause: "failed" },
     served: null,
   });
   const others = [serverStatus("b")];
-  const shown = keepRemovedServers([failed, ...others], others, 0);
-  expect(shown).toMatchObject([
-    { node: "a", verdict: "out", reason: "member has failed" },
-    { node: "b" },
-  ]);
-  expect(keepRemovedServers(shown, others, 299_000)).toEqual(shown);
-  expect(keepRemovedServers(shown, others, 300_000)).toEqual(others);
+  const shown = [failed, ...others];
+  const changedAt = Date.parse(failed.since);
+  expect(findRemovedServers(shown, others, changedAt + 299_000)).toEqual([failed]);
+  expect(findRemovedServers(shown, others, changedAt + 300_000)).toEqual([]);
   const returned = [serverStatus("a", { ip: "10.0.0.9" }), ...others];
-  expect(keepRemovedServers(shown, returned, 1_000)).toEqual(returned);
+  expect(findRemovedServers(shown, returned, changedAt)).toEqual([]);
+});
+
+test("does not show a serving server as out when a restarted agent omits it", () => {
+  const server = serverStatus("a");
+  expect(findRemovedServers([server], [], Date.parse(server.since))).toEqual([]);
+});
+
+const update = { kind: "told", event: "member-update" } as const;
+
+test.for([
+  [{ ...update, nodes: ["b", "a"], count: 2, changes: ["x=1 added", "y=2 added"] }, "y=2 added"],
+  [{ ...update, nodes: ["b"], count: 1, changes: ["x=1 added"] }, "role: web → db"],
+  [{ ...update, nodes: ["b"], count: 40, changes: ["x=1 added"] }, undefined],
+  [{ kind: "moved", node: "a", from: "10.0.0.1:1", to: "10.0.0.2:1" }, "10.0.0.1:1 → 10.0.0.2:1"],
+  [{ kind: "appeared", node: "a" }, undefined],
+])("after the event %j, the last change of member a is %s", ([event, expected]) => {
+  const history = [{ ...update, nodes: ["a"], count: 1, changes: ["role: web → db"] }, event];
+  const entries = history.map((deed, seq) => ({ seq, at: seq, deed }));
+  expect(findLastChange(entries, "a")?.description).toBe(expected);
+});
+
+test("keeps joiners in text, and does not truncate within a grapheme", () => {
+  const [persian, emoji] = ["می\u200cخواهم", "👩\u200d💻"];
+  expect(sanitizeText(`${persian} ${emoji}`)).toBe(`${persian} ${emoji}`);
+  expect(truncateMiddle(emoji.repeat(9), 4)).toBe(`${emoji}${emoji}…${emoji}`);
+});
+
+test.for([
+  ["\x1b[1;31merror\x1b[0m: no\n", "error: no"],
+  ["\x1b[38:5:196mred\x1b(B\x1b[m", "red"],
+  ["\x1b]8;;file:///log\x1b\\log\x1b]8;;\x07", "log"],
+  ["10%\r\x1b[K100%\r\n\tdone\x07", "10%\n100%\n  done\ufffd"],
+])("displays the output %j as %j", ([output, expected]) => {
+  expect(sanitizeOutput(output)).toBe(expected);
 });
 
 test("EventStreamReader parses the same events regardless of chunk boundaries", () => {

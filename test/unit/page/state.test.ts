@@ -129,13 +129,3 @@ test("limits the number of stored history entries and RTT samples", () => {
   }
   expect(state.members.get("a")?.rttSamples.length).toBe(60);
 });
-
-test("describes a member's most recent tag or address change", () => {
-  const state = reduceAll(
-    setMembers(createMemberInfo("a", { tags: { role: "web", old: "1" } })),
-    setMembers(createMemberInfo("a", { tags: { role: "db", zone: "b" }, address: "10.0.0.9:1" })),
-  );
-  expect(state.members.get("a")?.change?.description).toBe(
-    "10.0.0.1:7946 → 10.0.0.9:1, role: web → db, old=1 removed, zone=b added",
-  );
-});
