@@ -8,7 +8,16 @@
  * Starting the shell costs as much as starting the child, so a busy process creates pipes in batches.
  */
 import { type ChildProcess, spawn } from "node:child_process";
-import { closeSync, constants, existsSync, fchmodSync, openSync, readlinkSync } from "node:fs";
+import {
+  closeSync,
+  constants,
+  existsSync,
+  fchmodSync,
+  openSync,
+  readlinkSync,
+  readSync,
+  writeSync,
+} from "node:fs";
 import { getErrnoCode } from "../../base/system-errors.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { trySyscall } from "../paths.js";
@@ -70,6 +79,26 @@ export async function takePipes(count: number): Promise<Pipe[]> {
     if (!(await pendingBatch)) return [];
   }
   return spares.splice(0, count);
+}
+
+/**
+ * Closes the read end of a pipe that no process writes to. Returns whether it still had all of its `size`
+ * bytes, and no other reader. Node.js cannot count them without taking them, so they are written back
+ * for a background process, which sees no end of input meanwhile. That write fails if there is none.
+ */
+export function closeAndCheckUnread(readFd: number, size: number): boolean {
+  const reopen = (mode: number): number | undefined =>
+    trySyscall(() => openSync(`/proc/self/fd/${readFd}`, mode | constants.O_NONBLOCK));
+  const writer = reopen(constants.O_WRONLY);
+  const reader = writer === undefined ? undefined : reopen(constants.O_RDONLY);
+  const data = Buffer.alloc(size);
+  const count = reader === undefined ? 0 : (trySyscall(() => readSync(reader, data)) ?? 0);
+  if (reader !== undefined) closeSync(reader);
+  closeSync(readFd);
+  if (writer === undefined) return false;
+  const written = trySyscall(() => writeSync(writer, data, 0, count));
+  closeSync(writer);
+  return count === size && written === undefined;
 }
 
 /** Adds at least `needed` spares. Returns false if the system does not support the method. */

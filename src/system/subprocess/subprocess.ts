@@ -9,7 +9,7 @@ import { readDescriptorLink } from "../network/socket-table.js";
 import { trySyscall } from "../paths.js";
 import { type Environment, signalGroup } from "../processes/process-group.js";
 import { resolvesWithin } from "../timers.js";
-import { type Pipe, takePipes } from "./anonymous-pipes.js";
+import { closeAndCheckUnread, type Pipe, takePipes } from "./anonymous-pipes.js";
 import { isHeldByListener } from "./output-holders.js";
 import { shellPath } from "./private-runtime.js";
 
@@ -18,7 +18,7 @@ export interface SubprocessOptions {
   readonly cwd?: string | undefined;
   /** Data for stdin. Default: no input. */
   readonly stdin?: Bytes;
-  /** Whether to keep the input pipe open for {@link Subprocess.countUnreadInput}. */
+  /** Whether to keep the input pipe open for `countUnreadInput` or `checkInputIgnored`. */
   readonly keepUnreadInput?: boolean;
   /** Receives the child's stdout and stderr. */
   readonly onOutput: (chunk: Bytes) => void;
@@ -163,6 +163,17 @@ export class Subprocess {
     return bytes;
   }
 
+  /**
+   * The alternative to {@link countUnreadInput} that consumes nothing. Returns whether no process has
+   * read any of the `size` bytes of input, or still can. Returns false if that is unknown.
+   */
+  checkInputIgnored(size: number): boolean {
+    if (this.#unreadInputFd === undefined) return false;
+    if (!this.hasPendingInput) return closeAndCheckUnread(this.#unreadInputFd, size);
+    closeSync(this.#unreadInputFd);
+    return false;
+  }
+
   async #spawn(
     [program = "", ...args]: readonly string[],
     { cwd, env, keepUnreadInput, onOutput, onStderr, stdin }: SubprocessOptions,
@@ -171,7 +182,8 @@ export class Subprocess {
     const input = stdin && pipes.pop();
     const [output, errors] = pipes;
     this.#outputFd = output?.readFd;
-    if (keepUnreadInput) this.#unreadInputFd = input?.readFd;
+    // The caller of a cancelled spawn may have asked for the result already.
+    if (keepUnreadInput && !this.#isCancelled) this.#unreadInputFd = input?.readFd;
     let child: ChildProcess | undefined;
     try {
       if (this.#isCancelled) return;
@@ -192,7 +204,7 @@ export class Subprocess {
       // If there is no child, this closes its ends for good, and the streams then close ours.
       for (const { writeFd } of pipes) closeSync(writeFd);
       this.#write(input ? openWriter(input, stdin) : child?.stdin, stdin);
-      if (input && !keepUnreadInput) closeSync(input.readFd);
+      if (input && this.#unreadInputFd === undefined) closeSync(input.readFd);
       this.#read(output ? createReader(output.readFd) : child?.stdout, onOutput);
       this.#read(errors ? createReader(errors.readFd) : child?.stderr, onStderr ?? onOutput);
     }

@@ -90,6 +90,30 @@ describe.runIf(process.platform === "linux")("on Linux", () => {
     expect(await child.countUnreadInput()).toBe(300_000);
   });
 
+  test.for([
+    { script: "true", size: 100, isIgnored: true },
+    { script: "read -r _", size: 100, isIgnored: false },
+    { script: "cat", size: 100, isIgnored: false },
+    { script: "true", size: 300_000, isIgnored: false },
+  ])("reports $size bytes for $script as ignored: $isIgnored", async (example) => {
+    const stdin = Buffer.alloc(example.size, "\n");
+    const { child, result } = start(example.script, { stdin, keepUnreadInput: true });
+    await result;
+    expect(child.checkInputIgnored(stdin.length)).toBe(example.isIgnored);
+  });
+
+  test("leaves the input to a background process, and does not report it as ignored", async () => {
+    const cwd = tempDir();
+    const reader = "(until [ -e go ]; do sleep 0.02; done; cat <&3 >input) >/dev/null 2>&1 &";
+    const options = { cwd, stdin: Buffer.from("web1\n"), keepUnreadInput: true };
+    const { child, result } = start(`exec 3<&0; : >input; ${reader}`, options);
+    await result;
+    const isIgnored = child.checkInputIgnored(options.stdin.length);
+    writeFileSync(`${cwd}/go`, "");
+    await expect.poll(() => readFileSync(`${cwd}/input`, "utf8")).toBe("web1\n");
+    expect(isIgnored).toBe(false);
+  });
+
   test("delivers the whole input to a background process that reads it after the child has exited", async () => {
     const cwd = tempDir();
     const reader = "(until [ -e go ]; do sleep 0.02; done; wc -c <&3 >size) >/dev/null 2>&1 &";
