@@ -32,6 +32,8 @@ export interface Source {
   /** Returns the time before which the source does not let a delivery start. */
   getHoldEnd?(delivery: Delivery): Instant;
   getMaxRetryDelay?(delivery: ChangeDelivery): Millis;
+  /** Returns the joins that could run first if a departure would leave the proxy without a server. */
+  listReplacements(departure: ChangeDelivery): readonly ChangeDelivery[];
   /**
    * Returns the part of a batch to run now. A source can instead change the backlog, by expediting
    * joins or queueing an undo. It then returns `reordered`, and the scheduler selects again.

@@ -54,7 +54,8 @@ type State =
   | { readonly name: "failed"; readonly retry: RetryBatch };
 
 /**
- * How a change relates to the later changes of its member. It only moves down this list.
+ * How a change relates to the later changes of its member. It only moves down this list, except that
+ * a departure is committed again once the members that took its name or address have departed too.
  *
  * - `revocable`: no script can have seen its effect, so the opposite change cancels it. Only a
  *   pool's joins and departures start like this.
@@ -86,6 +87,7 @@ export interface ChangeOptions {
   readonly standing?: Standing;
   readonly purpose?: Purpose;
   readonly firstEventId?: number;
+  readonly supersededBy?: readonly string[];
   readonly backoffs?: number;
 }
 
@@ -219,10 +221,12 @@ export class ChangeDelivery extends BaseDelivery {
   #round: number;
   #change: Change;
   #standing: Standing;
+  #supersededBy: readonly string[];
   #urgency: Urgency | undefined;
   #hasFailedAlone = false;
   #failedTrials = 0;
-  #followers: readonly ChangeDelivery[] = [];
+  #passedBy: readonly ChangeDelivery[] = [];
+  #hasIgnoredInput = false;
   #detectReload: (() => boolean) | undefined;
 
   constructor(
@@ -240,6 +244,7 @@ export class ChangeDelivery extends BaseDelivery {
     this.#round = round;
     this.#change = change;
     this.#standing = options.standing ?? "committed";
+    this.#supersededBy = options.supersededBy ?? [];
   }
 
   get change(): Change {
@@ -247,7 +252,12 @@ export class ChangeDelivery extends BaseDelivery {
   }
 
   get standing(): Standing {
-    return this.#standing;
+    return this.#supersededBy.length > 0 ? "superseded" : this.#standing;
+  }
+
+  /** For a departure, the keys of the members that have joined with its name or address, and are still there. */
+  get supersededBy(): readonly string[] {
+    return this.#supersededBy;
   }
 
   /** How many runs the group had started when the change was queued. Always 0 without a pool. */
@@ -255,7 +265,7 @@ export class ChangeDelivery extends BaseDelivery {
     return this.#round;
   }
 
-  /** Whether it goes first in its group, and does not wait for other groups. */
+  /** Whether it goes first in its group. */
   get isExpedited(): boolean {
     return this.#urgency !== undefined;
   }
@@ -274,9 +284,14 @@ export class ChangeDelivery extends BaseDelivery {
     return this.#failedTrials;
   }
 
-  /** The deliveries of later handlers that ran too early, and are repeated after this one. */
-  get followers(): readonly ChangeDelivery[] {
-    return this.#followers;
+  /** The deliveries that may need a repeat when this one finishes, one per script. See `repeats.ts`. */
+  get passedBy(): readonly ChangeDelivery[] {
+    return this.#passedBy;
+  }
+
+  /** Whether its last run is known to have succeeded without reading its input. */
+  get hasIgnoredInput(): boolean {
+    return this.#hasIgnoredInput;
   }
 
   /** Whether a pool's proxy has been seen to reload for one of the attempts. */
@@ -303,6 +318,16 @@ export class ChangeDelivery extends BaseDelivery {
     this.#standing = "superseded";
   }
 
+  /** Supersedes a departure until {@link recordDepartureOf} is called for the same key. */
+  recordJoinOf(key: string): void {
+    this.commit();
+    if (!this.#supersededBy.includes(key)) this.#supersededBy = [...this.#supersededBy, key];
+  }
+
+  recordDepartureOf(key: string): void {
+    this.#supersededBy = this.#supersededBy.filter((other) => other !== key);
+  }
+
   /** Applies to the next attempt only. */
   expedite(urgency: Urgency): void {
     this.#urgency = urgency;
@@ -314,15 +339,21 @@ export class ChangeDelivery extends BaseDelivery {
     this.#urgency = undefined;
   }
 
-  addFollower(follower: ChangeDelivery): void {
-    if (!this.#followers.includes(follower)) this.#followers = [...this.#followers, follower];
+  recordPass(later: ChangeDelivery): void {
+    const others = this.#passedBy.filter(({ handler }) => handler.script !== later.handler.script);
+    this.#passedBy = [...others, later];
   }
 
-  dropFollowers(group: string): void {
-    this.#followers = this.#followers.filter(({ handler }) => handler.group !== group);
+  cancelRepeats(): void {
+    this.#passedBy = [];
   }
 
-  /** Gives a join, or the repeats after an update, the member's newest tags. */
+  /** A script that has failed may just not have got as far as its input. */
+  recordInputUse(run: CompletedRun): void {
+    this.#hasIgnoredInput = run.isOk && run.hasIgnoredInput === true;
+  }
+
+  /** Gives a join the member's newest tags. */
   absorbUpdate(member: Member): void {
     this.#change = { ...this.#change, member };
   }

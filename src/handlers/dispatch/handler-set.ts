@@ -38,6 +38,7 @@ export class HandlerSet {
     isServedByPool: (spec: AnyHandlerSpec) => boolean,
   ): void {
     const previous = this.#byKey;
+    const previousList = this.list;
     const current = new Map<string, MutableHandler>();
     for (const [scriptId, scriptSpecs] of groupBy(specs, getScriptId)) {
       const followsPool = scriptSpecs.some(isServedByPool);
@@ -62,6 +63,11 @@ export class HandlerSet {
       handler.isRemoved = true;
       // A script that is still running keeps the lock that its successor needs.
       handler.group = this.listSuccessors(handler)[0]?.group ?? handler.group;
+      // It also stays ahead of the handlers that were listed after it, which wait for that run.
+      const [next] = previousList
+        .slice(previousList.indexOf(handler))
+        .flatMap((old) => (this.list.includes(old) ? old : this.listSuccessors(old)));
+      handler.index = (next?.index ?? specs.length) - 0.5;
     }
   }
 

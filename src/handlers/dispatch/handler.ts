@@ -17,10 +17,13 @@ export interface Handler {
   /** Whether the filter matches an event. A state handler takes every member event. */
   takes(event: EventLabel): boolean;
   readonly hasRetryPrefix: boolean;
-  /** The position in the configuration. An "earlier" handler is one with a lower index. */
+  /**
+   * The position in the configuration. An "earlier" handler is one with a lower index. A removed
+   * handler has a position between two others.
+   */
   readonly index: number;
   /**
-   * The name of a lock. The handlers of one group run one at a time, and never overtake each other.
+   * The name of a lock. The handlers of one group run one at a time, and never pass each other.
    *
    * All scripts that take member events but lack joins, leaves or failures share one group. So
    * `member-failed=./alert.sh` waits for a run of `member-join=./add.sh`, however long that takes.

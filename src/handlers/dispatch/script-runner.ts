@@ -66,6 +66,8 @@ export interface CompletedRun {
   readonly isOk: boolean;
   readonly failure?: string | undefined;
   readonly hasTimedOut: boolean;
+  /** True only with `watchesInput`, if the script is known not to have read any of its input. */
+  readonly hasIgnoredInput?: boolean;
   /** Set if a process that the script has left running still holds its output. */
   readonly background?: (BackgroundWork & { readonly startedAt: Instant }) | undefined;
   /**
@@ -122,6 +124,7 @@ export class ScriptRunner {
     event: HandlerEvent,
     origin: HandlerRunOrigin,
     signal?: AbortSignalLike,
+    watchesInput = false,
   ): Promise<CompletedRun> {
     const { environment, journal, log, meter, now, schedule, self } = this.#host;
     const { handlerTimeout: timeout } = this.#host;
@@ -136,9 +139,11 @@ export class ScriptRunner {
     const cancelWarning = schedule(slowScriptThreshold, () =>
       log.warn({}, `Script '${script}' slow, execution exceeding ${slowScriptThreshold / 1_000}s`),
     );
+    const stdin = buildHandlerInput(event);
     const run = new ScriptRun({
       script,
-      stdin: buildHandlerInput(event),
+      stdin,
+      keepUnreadInput: watchesInput,
       environment: buildHandlerEnvironment(event, self(), environment()),
       timeout,
       keepsReading: event.kind === "query",
@@ -169,6 +174,7 @@ export class ScriptRunner {
       isOk,
       failure: result.failure,
       hasTimedOut: run.isTimedOut,
+      hasIgnoredInput: run.child.checkInputIgnored(stdin.length),
       background: result.background && { ...result.background, startedAt: now() - outputGrace },
       rawMembersRead: poolRun?.rawMembersRead.promise,
       operatorRead: poolRun?.operatorRead.promise,

@@ -22,7 +22,7 @@ function waitForRuns(lab: Lab, count: number, ...subjects: string[]): Promise<st
   });
 }
 
-/** A shell command that waits until `line` is logged. On Serf it gives up, which takes 15 seconds. */
+/** A shell command that waits until `line` is logged. If that never happens, it gives up after 15 seconds. */
 function waitForLine(line: string): string {
   return `for _ in $(seq 150); do grep -q "${line}" log || sleep 0.1; done`;
 }
@@ -125,10 +125,6 @@ export const orderScenarios: readonly Scenario[] = [
       return await waitForRuns(lab, 4, "a");
     },
     serf: inSequence("a", "slow", "failover"),
-    difference: {
-      row: "A handler is slow",
-      gossipd: ["a: slow starts", ...inSequence("a", "failover"), "a: slow ends"],
-    },
   },
   {
     title: "the next user event arrives while only the second handler is busy",

@@ -59,6 +59,8 @@ export interface FakeOutcome {
   readonly background?: number;
   /** Whether the balancer sees the proxy reload. */
   readonly reloads?: boolean;
+  /** Whether the script leaves its standard input unread. */
+  readonly ignoresInput?: boolean;
   readonly rawMembersRead?: Promise<void>;
   readonly operatorRead?: Promise<void>;
   /** Called when the script exits. */
@@ -216,7 +218,7 @@ export class VirtualHub {
     return this.#timers.cancellableAt(this.now + Math.max(0, delay), run);
   }
 
-  async #run(script, event, origin, signal) {
+  async #run(script, event, origin, signal, watchesInput) {
     if (this.#running.has(script)) throw new Error(`${script} overlaps itself`);
     const subjects = event.members?.map(({ name }) => name) ?? [event.name];
     const line = [script, event.kind, ...subjects].join(" ");
@@ -246,6 +248,7 @@ export class VirtualHub {
     const ended = background && new Promise((end) => this.schedule(background, end));
     return {
       ...{ id, isOk, failure, hasTimedOut: result === "timed out", operatorRead, rawMembersRead },
+      hasIgnoredInput: watchesInput && outcome.ignoresInput,
       background: ended && { startedAt: this.now, waitForEnd: () => ended },
     };
   }

@@ -15,7 +15,6 @@ import type { HandlerDeps } from "../script-runner.js";
 import { ChangeMerger } from "./change-merger.js";
 import { ChangeQueue } from "./change-queue.js";
 import { MessageQueue } from "./message-queue.js";
-import { queueRepeats } from "./repeats.js";
 
 /** Maximum number of queued reruns. Further requests are rejected. */
 const maxQueuedReruns = 64;
@@ -75,8 +74,6 @@ export class Backlog {
   finish(delivery: Delivery, runId: number): void {
     delivery.finish();
     this.remove(delivery, runId);
-    // Even a run that has failed may have written something that a later handler must reload.
-    if (isChange(delivery)) queueRepeats(this.changes, delivery, this.#deps.now());
   }
 
   remove(delivery: Delivery, runId?: number): void {
@@ -111,9 +108,9 @@ export class Backlog {
       // `dropCancelledRetries` drops a failed delivery, with a warning of its own.
       if (state === "failed") continue;
       // The later handlers, or the operator, are still waiting for the end of this run.
-      const isAwaited = state === "running" && (successor !== undefined || type === "rerun");
+      const hasWaiters = successor !== undefined || type === "rerun" || isChange(delivery);
+      const isAwaited = state === "running" && hasWaiters;
       if (!isAwaited) this.remove(delivery);
-      if (state === "running" && isChange(delivery)) this.changes.addLastRun(delivery);
       if (state === "queued") waiting += 1;
     }
     this.changes.regroup();

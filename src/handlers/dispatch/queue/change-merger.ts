@@ -4,7 +4,6 @@ import { type Arrival, type ChangeDelivery, isNonEmpty } from "../delivery.js";
 import { type Handler, type HandlerGroup, isStateHandler } from "../handler.js";
 import type { ChangeQueue } from "./change-queue.js";
 import { type ConflictFinder, indexDepartures } from "./departure-index.js";
-import { cancelUpdateRepeats } from "./repeats.js";
 
 /** One change on its way into the queue of a group. */
 interface Addition {
@@ -53,18 +52,20 @@ export class ChangeMerger {
   add(handlers: readonly Handler[], changes: readonly Change[], arrival: Arrival): void {
     if (!isNonEmpty(handlers)) return;
     const { group, followsPool: isPool } = handlers[0];
+    let findOlder: ConflictFinder | undefined;
     let findConflicts: ConflictFinder | undefined;
     for (const change of changes) {
       const takers = handlers.filter((handler) => handler.takes(change));
       const pending = this.#listPending(group, change.key);
       const addition = { change, arrival, handlers, takers, isPool, pending };
-      if (change.type !== "departure") this.#refreshLastRuns(change);
       switch (change.type) {
         case "departure":
+          findOlder ??= this.#indexDepartures(group);
+          for (const older of findOlder(change)) older.recordDepartureOf(change.key);
           this.#addDeparture(addition);
           break;
         case "join":
-          findConflicts ??= this.#indexDeparturesAndFollowers(group);
+          findConflicts ??= this.#indexDepartures(group);
           this.#addJoin(addition, findConflicts(change));
           break;
         case "update":
@@ -95,19 +96,15 @@ export class ChangeMerger {
     }
   }
 
-  /** A removed handler gets no newer change. Its last run still needs the repeats, with the new tags. */
-  #refreshLastRuns({ key, member }: Change): void {
-    for (const older of this.#queue.listLastRuns()) {
-      if (older.type === "update" && older.key === key) older.absorbUpdate(member);
-    }
-  }
-
   #addDeparture(addition: Addition): void {
-    const { arrival, change, isPool, pending, takers } = addition;
+    const { arrival, change, handlers, isPool, pending, takers } = addition;
+    // Repeating a join or an update would restore the member.
+    for (const older of this.#queue.listForMember(change.key)) {
+      if (older.type !== "departure" && isAffected(older, handlers[0].group)) older.cancelRepeats();
+    }
     // As in Serf, a group that does not take the departure still gets the join. A pool must not add
     // a server that has left rotation.
     if (takers.length === 0 && !isPool) return;
-    cancelUpdateRepeats(this.#queue, addition.handlers[0].group, change.key);
 
     const joinsAndUpdates = pending.filter(({ type }) => type !== "departure");
     const cancelsJoin = joinsAndUpdates.some(({ standing }) => standing === "revocable");
@@ -138,15 +135,11 @@ export class ChangeMerger {
   }
 
   /** Merges two departures. The result has the older one's member, which is what the script knows. */
-  #renewDeparture(older: ChangeDelivery, { arrival, change }: Addition): void {
+  #renewDeparture(older: ChangeDelivery, { arrival }: Addition): void {
     // Another member may still have the address that the older departure carries.
-    const staysSuperseded =
-      older.standing === "superseded" && older.change.address !== change.address;
+    const { change, firstEventId, handler, supersededBy } = older;
     this.#supersede([older]);
-    this.#queue.insert(older.handler, older.change, arrival, {
-      firstEventId: older.firstEventId,
-      standing: staysSuperseded ? "superseded" : "committed",
-    });
+    this.#queue.insert(handler, change, arrival, { firstEventId, supersededBy });
   }
 
   /** `conflicts` are the departures that have the name or the address of the joining member. */
@@ -155,7 +148,7 @@ export class ChangeMerger {
     const revoked = this.#revokeDeparture(addition);
 
     // Repeating one of these departures would remove the new member.
-    for (const departure of conflicts) departure.markSuperseded();
+    for (const departure of conflicts) departure.recordJoinOf(change.key);
     this.#supersede(conflicts.filter(({ purpose }) => purpose === "repeat"));
 
     // The scripts have added the server and never saw it leave, so only its tags can be news.
@@ -225,18 +218,8 @@ export class ChangeMerger {
     return this.#queue.listForMember(key).filter(({ handler }) => handler.group === group);
   }
 
-  /**
-   * A follower may have left the queue, but a join must still prevent its repeat. The last run of a
-   * removed handler counts for every group, because its own group may get no further joins. The
-   * followers of a passed join count too, so that a join that cancels one of them is not revocable.
-   */
-  #indexDeparturesAndFollowers(group: string): ConflictFinder {
-    const pending = [
-      ...this.#queue.listForGroup(group),
-      ...this.#queue.listLastRuns(),
-      ...this.#queue.listPassedJoins(group),
-    ];
-    return indexDepartures([...pending, ...pending.flatMap(({ followers }) => followers)]);
+  #indexDepartures(group: string): ConflictFinder {
+    return indexDepartures(this.#queue.listDepartures().filter((it) => isAffected(it, group)));
   }
 
   /** Whether an earlier group gets the change. A handler that reloads its work must then follow it. */
@@ -254,4 +237,12 @@ export class ChangeMerger {
     this.merged += waiting.length;
     return waiting;
   }
+}
+
+/**
+ * Whether a group's new change can supersede a delivery. The last run of a removed handler counts for
+ * every group, because its own may get no further changes, and it can still cause repeats.
+ */
+function isAffected({ handler }: ChangeDelivery, group: string): boolean {
+  return handler.group === group || handler.isRemoved;
 }

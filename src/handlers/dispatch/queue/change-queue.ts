@@ -11,9 +11,6 @@ export class ChangeQueue {
   readonly #departures = new Set<ChangeDelivery>();
   readonly #byGroup = new Map<string, Set<ChangeDelivery>>();
   readonly #byKey = new Map<string, readonly ChangeDelivery[]>();
-  readonly #lastRuns = new Set<ChangeDelivery>();
-  /** The groups that have passed each of these queued or running joins. See `repeats.ts`. */
-  readonly #passedJoins = new Map<ChangeDelivery, Set<string>>();
   /** How many runs each of a pool's groups has started. */
   readonly #rounds = new Map<string, number>();
 
@@ -38,35 +35,6 @@ export class ChangeQueue {
     return [...this.#departures];
   }
 
-  /**
-   * Lists the running deliveries of removed handlers. They may have left the other lists, so that
-   * nothing waits for them, but a newer change must still cancel the repeats of their followers.
-   */
-  listLastRuns(): readonly ChangeDelivery[] {
-    return [...this.#lastRuns];
-  }
-
-  /** The delivery is listed until it is removed at the end of its run. */
-  addLastRun(delivery: ChangeDelivery): void {
-    this.#lastRuns.add(delivery);
-  }
-
-  /**
-   * Lists the joins of other groups that `group` has passed, and whose first attempt has yet to end. A
-   * superseded join is left out, because the change that has replaced it runs the later handlers anyway.
-   */
-  listPassedJoins(group: string): readonly ChangeDelivery[] {
-    return [...this.#passedJoins]
-      .filter(([, groups]) => groups.has(group))
-      .map(([join]) => join)
-      .filter(({ isOnFirstAttempt, standing }) => isOnFirstAttempt && standing !== "superseded");
-  }
-
-  addPassedJoin(group: string, join: ChangeDelivery): void {
-    const groups = this.#passedJoins.get(join) ?? new Set();
-    this.#passedJoins.set(join, groups.add(group));
-  }
-
   /** Queues a change for one handler, without merging it. */
   insert(
     handler: Handler,
@@ -86,8 +54,6 @@ export class ChangeQueue {
   remove(delivery: ChangeDelivery): void {
     this.#all.delete(delivery);
     this.#departures.delete(delivery);
-    this.#lastRuns.delete(delivery);
-    this.#passedJoins.delete(delivery);
     this.#byGroup.get(delivery.handler.group)?.delete(delivery);
     const rest = this.listForMember(delivery.key).filter((other) => other !== delivery);
     if (rest.length > 0) this.#byKey.set(delivery.key, rest);

@@ -1,90 +1,47 @@
-// One handler may write a file that a later handler makes the proxy reload. If the later one runs
-// first, because the writer is slow or has failed, it reloads the old file. Its delivery is therefore
-// recorded as a follower of the writer's, and is repeated when the writer has finished.
+// A handler that has failed, or whose run in a pool takes too long, does not hold up the later ones,
+// because it may be a mere notifier. It may just as well write a file that a later one makes the proxy
+// reload. A later handler that passes it therefore gets the change again when it has finished.
 //
-// Departures and updates are repeated. A join never is, because a script may append a line for it.
 // A script that cannot be the reload, such as one that launches a replacement for a failed member,
-// gets no repeats.
-//
-// A join that replaces the last server passes the writer, so a departure is repeated in its place. A
-// returning server can cancel that repeat. In a pool, whatever the later handler runs next therefore
-// also runs after the writer's attempt of the passed join: a departure is repeated, and a join waits
-// (`ChangeOrder`). A change is only cancelled by a newer one, to which the same applies.
+// gets no repeats. A join is repeated only for a script that did not read its input, because one that
+// did may have appended a line. That test does not suit departures: a reload over `ssh` reads its input,
+// and a script that launches a replacement need not.
 
 import { getProgramName } from "../../../base/text/shell-words.js";
-import type { Instant } from "../../../base/units.js";
-import { type Arrival, type ChangeDelivery, isPoolChange } from "../delivery.js";
+import type { Change } from "../change.js";
+import type { DispatchContext } from "../context.js";
+import { type Arrival, type ChangeDelivery, type Delivery, isChange } from "../delivery.js";
 import { type Handler, isStateHandler } from "../handler.js";
 import type { HandlerSet } from "../handler-set.js";
 import type { ChangeQueue } from "./change-queue.js";
 
-/** Makes a delivery that is starting follow the earlier handlers that have not finished its change. */
-export function followEarlierHandlers(
-  queue: ChangeQueue,
-  handlers: HandlerSet,
-  starting: ChangeDelivery,
-): void {
-  if (starting.type === "join" || starting.purpose === "undo") return;
-  if (!mayReloadProxy(starting.handler, handlers)) return;
-  for (const overtaken of listOvertaken(queue, starting)) overtaken.addFollower(starting);
-}
-
 /**
- * An expedited join does not wait for the earlier groups, and cannot be repeated after them. The
- * departure that has expedited it is repeated in its place, which reloads the proxy just as well.
+ * Records that a starting delivery passes the earlier handlers that have not finished its change.
+ * Returns whether there are any.
  */
-export function followInPlaceOfJoin(
-  queue: ChangeQueue,
-  handlers: HandlerSet,
-  departure: ChangeDelivery,
-  join: ChangeDelivery,
-): void {
-  const { group } = join.handler;
-  for (const passed of listOvertaken(queue, join)) {
-    if (passed.handler.group === group) continue;
-    if (mayReloadProxy(departure.handler, handlers)) passed.addFollower(departure);
-    // Without a pool, a script may keep one value for all members, which a repeat would erase.
-    if (isPoolChange(join)) queue.addPassedJoin(group, passed);
-  }
+export function recordPasses(queue: ChangeQueue, starting: ChangeDelivery): boolean {
+  if (!isRepeatable(starting)) return false;
+  const isPassed = (other: ChangeDelivery): boolean =>
+    other.handler.index < starting.handler.index &&
+    other.type === starting.type &&
+    // A newer departure of the member, such as its reap, is another event.
+    (other.type !== "departure" || other.firstEventId <= starting.eventId) &&
+    isRepeatable(other);
+  const passed = queue.listForMember(starting.key).filter(isPassed);
+  for (const other of passed) other.recordPass(starting);
+  return passed.length > 0;
 }
 
-/** Makes a departure that is starting follow the joins that its group has passed. */
-export function followPassedJoins(
-  queue: ChangeQueue,
-  handlers: HandlerSet,
-  starting: ChangeDelivery,
-): void {
-  const { handler, purpose, type } = starting;
-  if (type !== "departure" || purpose === "undo" || !mayReloadProxy(handler, handlers)) return;
-  for (const passed of queue.listPassedJoins(handler.group)) passed.addFollower(starting);
-}
-
-/** Called when a group gets a member's departure, after which an update would restore the member. */
-export function cancelUpdateRepeats(queue: ChangeQueue, group: string, key: string): void {
-  for (const delivery of [...queue.listForMember(key), ...queue.listLastRuns()]) {
-    if (delivery.type === "update" && delivery.key === key) delivery.dropFollowers(group);
-  }
-}
-
-/** Gives the followers of a finished delivery their change again. */
-export function queueRepeats(queue: ChangeQueue, finished: ChangeDelivery, now: Instant): void {
-  // The change that has replaced a join or an update runs the later handlers anyway.
-  const isSuperseded = finished.standing === "superseded";
-  if (isSuperseded && finished.type !== "departure") return;
-  for (const follower of finished.followers) {
-    // The follower of a join is another member's departure. That of a superseded departure can be
-    // a later one of the same member, at an address that nobody has taken over.
-    const original = finished.type === "join" || isSuperseded ? follower : finished;
-    if (original.standing === "superseded" || follower.handler.isRemoved) continue;
-    if (willRunAgain(queue, follower)) continue;
-
-    // With an older ID, the repeat would not wait for the handlers between the two.
-    const eventId = Math.max(finished.eventId, follower.eventId);
-    const arrival: Arrival = { eventId, queuedAt: now, cause: "event" };
-    queue.insert(follower.handler, { ...original.change, kind: follower.change.kind }, arrival, {
-      firstEventId: original.firstEventId,
-      purpose: follower.type === "departure" ? "repeat" : "apply",
-    });
+/** For each of `deliveries` that has finished, gives the handlers that have passed it the change again. */
+export function queueRepeats(ctx: DispatchContext, deliveries: readonly Delivery[]): void {
+  for (const finished of deliveries.filter(isChange)) {
+    // The change that has superseded another runs the later handlers anyway.
+    if (finished.state !== "finished" || finished.standing === "superseded") continue;
+    for (const later of finished.passedBy) {
+      // Whether a script reads its input is known only at the end of its run, so that decides.
+      if (later.type === "join" && later.state === "running") later.recordPass(later);
+      else queueRepeat(ctx, later, finished);
+    }
   }
 }
 
@@ -116,17 +73,52 @@ function isOneCommandPerEvent({ group, script }: Handler, handlers: HandlerSet):
   return scripts.size === commands.length && scripts.has(script);
 }
 
-/** Lists the unfinished deliveries of the same change to earlier event handlers. */
-function listOvertaken(queue: ChangeQueue, delivery: ChangeDelivery): readonly ChangeDelivery[] {
-  if (isStateHandler(delivery.handler)) return [];
-  const isOvertaken = ({ handler, type }: ChangeDelivery): boolean =>
-    type === delivery.type && !isStateHandler(handler) && handler.index < delivery.handler.index;
-  return queue.listForMember(delivery.key).filter(isOvertaken);
+/** A state handler has no place in the order, and the server of an undo has not left. */
+function isRepeatable({ handler, purpose }: ChangeDelivery): boolean {
+  return !isStateHandler(handler) && purpose !== "undo";
 }
 
-/** Whether the follower's handler has the same event waiting, for example as a retry. */
-function willRunAgain(queue: ChangeQueue, follower: ChangeDelivery): boolean {
-  const isWaitingCopy = ({ change, handler, state }: ChangeDelivery): boolean =>
-    handler === follower.handler && change.kind === follower.change.kind && state !== "running";
-  return queue.listForMember(follower.key).some(isWaitingCopy);
+/** `early` is the delivery that ran before `finished` had finished. */
+function queueRepeat(ctx: DispatchContext, early: ChangeDelivery, finished: ChangeDelivery): void {
+  const { backlog, handlers, now } = ctx;
+  const { eventId, firstEventId, key, type } = finished;
+  const { scriptId } = early.handler;
+  const change = selectChange(early, finished);
+  // Another event is no substitute, because a script may ignore updates or reaps.
+  const isWaitingCopy = ({ change: { kind }, handler, state }: ChangeDelivery): boolean =>
+    handler.scriptId === scriptId && kind === change.kind && state !== "running";
+  if (backlog.changes.listForMember(key).some(isWaitingCopy)) return;
+
+  // A reload that changes the script's filters replaces its handlers.
+  const handler = handlers.list.find(
+    (it) => it.scriptId === scriptId && it.index >= finished.handler.index && it.takes(change),
+  );
+  if (handler === undefined || !getsRepeat(early, handler, handlers)) return;
+
+  const arrival: Arrival = { eventId, queuedAt: now(), cause: "retry" };
+  const purpose = type === "departure" ? "repeat" : "apply";
+  backlog.changes.insert(handler, change, arrival, { firstEventId, purpose });
+}
+
+function getsRepeat(early: ChangeDelivery, handler: Handler, handlers: HandlerSet): boolean {
+  if (early.type !== "join") return mayReloadProxy(handler, handlers);
+  // A script for joins alone cannot be the reload, which departures need as well.
+  return early.hasIgnoredInput && handlers.listTakers(handler.group, "member-leave").length > 0;
+}
+
+/** Returns the change that a repeat carries. */
+function selectChange(early: ChangeDelivery, { change }: ChangeDelivery): Change {
+  switch (change.type) {
+    case "join":
+      // The script has the server already, so a failure of the repeat must not cause an undo.
+      return { ...change, inheritance: "known" };
+    case "update":
+      // The last run of a removed handler can have older tags than the script has seen.
+      return early.change;
+    case "departure":
+      if (change.address === early.change.address) return early.change;
+      // Only the address in `change` is known to be unused. The two scripts may have got different
+      // events, because a pool gives a failure to the leave script of a group that takes no failures.
+      return { ...change, kind: early.change.kind };
+  }
 }

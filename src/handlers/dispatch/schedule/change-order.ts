@@ -1,51 +1,45 @@
-import { formatDuration } from "../../../base/time/duration.js";
 import { type Instant, type Millis, seconds } from "../../../base/units.js";
-import type { ChangeType } from "../change.js";
-import { blocked, type DispatchContext, findLockHolder, immediately } from "../context.js";
-import { type ChangeBatch, type ChangeDelivery, isPoolChange } from "../delivery.js";
+import {
+  type ActiveRun,
+  blocked,
+  type DispatchContext,
+  findLockHolder,
+  immediately,
+} from "../context.js";
+import { type ChangeDelivery, isPoolChange } from "../delivery.js";
 import { type Handler, isStateHandler } from "../handler.js";
 import { type ConflictFinder, indexDepartures } from "../queue/departure-index.js";
-import { followEarlierHandlers, followPassedJoins } from "../queue/repeats.js";
 
 /** What many deliveries need to know about the backlog. Each part is computed on first use. */
 interface BacklogSummary {
   findConflicts?: ConflictFinder;
-  lastBusyIndex?: number;
+  readyHandlers?: readonly Handler[];
   oldestDepartures?: ReadonlyMap<string, number>;
-  /** By the group that has passed them. */
-  passedHandlers?: Map<string, readonly Handler[]>;
+  /** By group and role. */
+  replacements?: Map<string, ChangeDelivery | undefined>;
 }
 
-/** How long a change waits for a run of another group before it overtakes that group. */
-const waitLimits: Readonly<Record<ChangeType, Millis>> = {
-  departure: seconds(2),
-  join: seconds(10),
-  update: seconds(10),
-};
+/** How long a run can hold up the later scripts of a pool, which then get a repeat as after a failure. */
+const maxHold: Millis = seconds(10);
 
-/** How long the retry of a pool's join waits for the later handlers. */
-const maxUndoDelay: Millis = seconds(2);
+/** How long after a group's run its next one waits for the later handlers, which may be notifiers. */
+const maxYield: Millis = seconds(2);
 
 /**
  * Decides when a member change may start. It can wait for two kinds of deliveries:
  *
  * - A prerequisite must have succeeded or been given up, however long that takes.
- * - A predecessor must have had its first attempt, as under Serf. One in another group is overtaken
- *   if that group is slow.
+ * - A predecessor must have had its first attempt, as under Serf. Only a pool limits that wait.
  *
  * A change waits only for changes that arrived before it, or that arrived with it and belong to an
- * earlier handler. The exception is a pool's join, which also waits for the joins of earlier handlers
- * that its group has passed. A change holds no lock meanwhile, so the waits cannot form a cycle.
+ * earlier handler. A change holds no lock meanwhile, so these waits cannot form a cycle. The waits
+ * for a later handler and for a server's replacement end with a time limit or with a run.
  */
 export class ChangeOrder {
   readonly #ctx: DispatchContext;
   #summary: BacklogSummary = {};
   /** When each group's last run ended. */
   readonly #runEnds = new Map<string, Instant>();
-  /** The longest limit that each overtaken group has exceeded since it last caught up. */
-  readonly #exceededLimits = new Map<string, Millis>();
-  /** The warnings that have been logged. Bounded by the number of pairs of scripts. */
-  readonly #warnings = new Set<string>();
 
   constructor(ctx: DispatchContext) {
     this.#ctx = ctx;
@@ -54,56 +48,89 @@ export class ChangeOrder {
   /** Must be called when the backlog or the runs have changed, before the other methods. */
   refresh(): void {
     this.#summary = {};
-    for (const group of this.#exceededLimits.keys()) {
-      if (!this.#isBehind(group)) this.#exceededLimits.delete(group);
-    }
   }
 
+  /** Returns the end of a delivery's current wait. It may have to wait for something else by then. */
   getStartTime(delivery: ChangeDelivery): Instant {
-    const { handler } = delivery;
     if (this.#listPrerequisites(delivery).length > 0) return blocked;
+
+    const holdEnd = this.#getHoldEnd(delivery);
+    if (holdEnd > this.#ctx.now()) return holdEnd;
 
     // Without a pool, a script may keep one value for all members, such as the database's address,
     // which an older departure of any member would erase after the join.
     const isPlainJoin = delivery.type === "join" && !isPoolChange(delivery);
     if (isPlainJoin && this.#followsDeparture(delivery)) return blocked;
 
-    // During an undo, a later handler would reload the proxy without the server.
-    if (mayStartWithUndo(delivery) && this.#isLaterHandlerBusy(handler)) {
-      return (this.#runEnds.get(handler.group) ?? 0) + maxUndoDelay;
-    }
-
-    const overtakingTimes = this.#listAwaitedHandlers(delivery).map((awaited) =>
-      this.#getOvertakingTime(delivery, awaited),
-    );
-    return Math.max(immediately, ...overtakingTimes);
+    return Math.max(this.#getYieldEnd(delivery), this.#getReplacementTime(delivery));
   }
 
-  /** Records what a batch overtakes. */
-  recordStart(batch: ChangeBatch): void {
-    const { backlog, handlers } = this.#ctx;
-    for (const delivery of batch) {
-      for (const awaited of this.#listAwaitedHandlers(delivery))
-        this.#recordIfSlow(delivery, awaited);
-      followEarlierHandlers(backlog.changes, handlers, delivery);
-    }
-    // The repeat of one member is enough to reload the proxy.
-    followPassedJoins(backlog.changes, handlers, batch[0]);
+  /** Returns a change that another script could start if it were not listed after the running one. */
+  findHeldUpBy(run: ActiveRun): ChangeDelivery | undefined {
+    const { index, script } = run.handler;
+    const isHeldUp = (delivery: ChangeDelivery): boolean =>
+      delivery.handler.index > index &&
+      delivery.handler.script !== script &&
+      delivery.state === "queued" &&
+      this.#listPredecessors(delivery).some(({ handler }) => handler.script === script);
+    return this.#ctx.backlog.changes.list().find(isHeldUp);
   }
 
   recordEnd(group: string): void {
     this.#runEnds.set(group, this.#ctx.now());
   }
 
-  /** Whether a group that has been overtaken has yet to catch up. */
-  #isBehind(group: string): boolean {
-    const { backlog, runs } = this.#ctx;
-    if ([...runs].some(({ handler }) => handler.group === group)) return true;
-    return backlog.changes.listForGroup(group).some((delivery) => {
-      // A script that has timed out is likely to hang again.
-      if (delivery.retry !== undefined) return delivery.retry.failedRun.hasTimedOut;
-      return !this.#isStalled(delivery);
+  /** Returns when a delivery stops waiting for its predecessors. */
+  #getHoldEnd(delivery: ChangeDelivery): Instant {
+    const { followsPool, group } = delivery.handler;
+    const holdEnds = this.#listPredecessors(delivery).map(({ handler }) => {
+      if (!followsPool || handler.group === group) return blocked;
+      // The limit applies to each run, so there is none until the handler has started one.
+      return (findLockHolder(this.#ctx, handler)?.startedAt ?? blocked) + maxHold;
     });
+    return Math.max(immediately, ...holdEnds);
+  }
+
+  /**
+   * Returns when a delivery stops waiting for the later handlers. One of them could otherwise reload a
+   * file that is half written, or that lacks a server during an undo.
+   */
+  #getYieldEnd(delivery: ChangeDelivery): Instant {
+    const { handler, urgency } = delivery;
+    const runEnd = this.#runEnds.get(handler.group);
+    if (runEnd === undefined || urgency === "undo") return immediately;
+    const yieldEnds = this.#listReadyLaterHandlers(handler).map((later) => {
+      if (mayStartWithUndo(delivery)) return runEnd + maxYield;
+      // A run that has had that time already is probably a slow notifier, and would delay every change.
+      return Math.min(runEnd, findLockHolder(this.#ctx, later)?.startedAt ?? runEnd) + maxYield;
+    });
+    return Math.max(immediately, ...yieldEnds);
+  }
+
+  /** Keeps a proxy's last server while an earlier handler holds up the join that replaces it. */
+  #getReplacementTime(departure: ChangeDelivery): Instant {
+    if (departure.type !== "departure" || departure.purpose !== "apply") return immediately;
+    const join = this.#findReplacement(departure);
+    if (join === undefined) return immediately;
+    // Without a pool, a join never passes a departure.
+    if (!isPoolChange(join) && join.eventId >= departure.firstEventId) return immediately;
+
+    // An idle handler could itself be waiting for this departure, so that wait needs a limit.
+    const isIdle = ({ handler }: ChangeDelivery): boolean => !findLockHolder(this.#ctx, handler);
+    if (this.#listPredecessors(join).some(isIdle)) return join.queuedAt + maxHold;
+    return Math.max(this.#getHoldEnd(join), this.#getYieldEnd(join));
+  }
+
+  /** Returns the oldest join that could replace a departing server, if that is the last one. */
+  #findReplacement(departure: ChangeDelivery): ChangeDelivery | undefined {
+    const { change, handler } = departure;
+    const key = JSON.stringify([handler.group, change.member.tags.get("role")]);
+    this.#summary.replacements ??= new Map();
+    if (!this.#summary.replacements.has(key)) {
+      const [join] = this.#ctx.getSource(handler).listReplacements(departure);
+      this.#summary.replacements.set(key, join);
+    }
+    return this.#summary.replacements.get(key);
   }
 
   #listPrerequisites(delivery: ChangeDelivery): readonly ChangeDelivery[] {
@@ -128,28 +155,6 @@ export class ChangeOrder {
     return [...older, ...conflicts];
   }
 
-  #listAwaitedHandlers(delivery: ChangeDelivery): readonly Handler[] {
-    const { handler, isOnFirstAttempt, type } = delivery;
-    const awaited = this.#listPredecessors(delivery).map((predecessor) => predecessor.handler);
-    if (type !== "join" || !isOnFirstAttempt) return awaited;
-
-    // This join may have cancelled the repeat that was to reload the proxy after a passed join.
-    const passed = this.#listPassedHandlers(handler.group);
-    return [...awaited, ...passed.filter(({ index }) => index < handler.index)];
-  }
-
-  /** Lists the handlers that are about to try a join that a group has passed. */
-  #listPassedHandlers(group: string): readonly Handler[] {
-    this.#summary.passedHandlers ??= new Map();
-    const known = this.#summary.passedHandlers.get(group);
-    if (known !== undefined) return known;
-
-    const joins = this.#ctx.backlog.changes.listPassedJoins(group);
-    const handlers = [...new Set(joins.map(({ handler }) => handler))];
-    this.#summary.passedHandlers.set(group, handlers);
-    return handlers;
-  }
-
   #listPredecessors(delivery: ChangeDelivery): readonly ChangeDelivery[] {
     const { eventId, handler, isOnFirstAttempt, purpose, type } = delivery;
     if (isStateHandler(handler) || purpose === "undo" || !isOnFirstAttempt) return [];
@@ -164,13 +169,20 @@ export class ChangeOrder {
     });
   }
 
-  /** Whether a later event handler has a change on its first attempt. */
-  #isLaterHandlerBusy({ index }: Handler): boolean {
-    this.#summary.lastBusyIndex ??= this.#ctx.backlog.changes
-      .list()
-      .filter(({ handler, isOnFirstAttempt }) => isOnFirstAttempt && !isStateHandler(handler))
-      .reduce((last, { handler }) => Math.max(last, handler.index), -1);
-    return index < this.#summary.lastBusyIndex;
+  /** Lists the later event handlers of other groups that are running a change, or are about to. */
+  #listReadyLaterHandlers(handler: Handler): readonly Handler[] {
+    if (isStateHandler(handler)) return [];
+    const isReady = (delivery: ChangeDelivery): boolean =>
+      delivery.isOnFirstAttempt &&
+      !isStateHandler(delivery.handler) &&
+      this.#listPrerequisites(delivery).length + this.#listPredecessors(delivery).length === 0;
+    const { backlog, handlers } = this.#ctx;
+    this.#summary.readyHandlers ??= handlers.list.filter((other) =>
+      backlog.changes.listForGroup(other.group).some((it) => it.handler === other && isReady(it)),
+    );
+    return this.#summary.readyHandlers.filter(
+      ({ group, index }) => index > handler.index && group !== handler.group,
+    );
   }
 
   /** Whether the group has an older departure, of any member, whose first attempt is to come. */
@@ -201,44 +213,6 @@ export class ChangeOrder {
   #isStalled(delivery: ChangeDelivery): boolean {
     return this.#listPrerequisites(delivery).some(
       (prerequisite) => prerequisite.isBackedOff || this.#isStalled(prerequisite),
-    );
-  }
-
-  /** Returns when a delivery stops waiting for the handler of a predecessor. */
-  #getOvertakingTime(delivery: ChangeDelivery, awaited: Handler): Instant {
-    if (awaited.group === delivery.handler.group) return blocked;
-    if (delivery.isExpedited) return immediately;
-
-    // Waiting again for a group that is known to be slow would delay every change.
-    const limit = waitLimits[delivery.type];
-    if (limit <= (this.#exceededLimits.get(awaited.group) ?? 0)) return immediately;
-
-    // The limit applies to each run, and the handler has yet to start one.
-    const run = findLockHolder(this.#ctx, awaited);
-    if (run === undefined) return blocked;
-
-    // A join is not repeated, so it waits for the full limit even if the run is older than it.
-    if (delivery.type !== "departure") return Math.max(run.startedAt, delivery.queuedAt) + limit;
-
-    // A departure is urgent and can be repeated, so it does not wait for a script that is failing.
-    if (run.retry !== undefined) return immediately;
-    return run.startedAt + limit;
-  }
-
-  #recordIfSlow(delivery: ChangeDelivery, overtaken: Handler): void {
-    const limit = waitLimits[delivery.type];
-    const run = findLockHolder(this.#ctx, overtaken);
-    if (run === undefined || this.#ctx.now() < run.startedAt + limit) return;
-    const exceeded = this.#exceededLimits.get(overtaken.group) ?? 0;
-    this.#exceededLimits.set(overtaken.group, Math.max(exceeded, limit));
-
-    const waited = formatDuration(limit);
-    const fields = { slow: run.handler.script, next: delivery.handler.script, waited };
-    if (this.#warnings.has(JSON.stringify(fields))) return;
-    this.#warnings.add(JSON.stringify(fields));
-    this.#ctx.log.warn(
-      fields,
-      'handler is slow; starting the next one without waiting for it. If their order matters, configure them as one handler: "first && second"',
     );
   }
 }

@@ -24,6 +24,7 @@ import {
   type RetryBatch,
 } from "../delivery.js";
 import type { HandlerGroup } from "../handler.js";
+import { queueRepeats, recordPasses } from "../queue/repeats.js";
 import type { CompletedRun, Runner } from "../script-runner.js";
 import { ChangeOrder } from "./change-order.js";
 import { MessageOrder } from "./message-order.js";
@@ -35,6 +36,7 @@ import {
   retryNow,
   retryOrGiveUp,
 } from "./retries.js";
+import { SlowHandlerWarning } from "./slow-handler-warning.js";
 import { selectTurn, type Turn, type TurnHistory } from "./turns.js";
 
 /** Keeps an agent with many handlers from spawning a process for each of them at once. */
@@ -56,6 +58,7 @@ export class Scheduler {
   readonly #changeOrder: ChangeOrder;
   readonly #messageOrder: MessageOrder;
   readonly #poolRetries: PoolRetries;
+  readonly #slowHandlers: SlowHandlerWarning;
   /** The last turn of each group. */
   readonly #histories = new Map<string, TurnHistory>();
   /** When each group's {@link reloadPause} ends. */
@@ -75,6 +78,7 @@ export class Scheduler {
     this.#changeOrder = new ChangeOrder(ctx);
     this.#messageOrder = new MessageOrder(ctx);
     this.#poolRetries = new PoolRetries(ctx);
+    this.#slowHandlers = new SlowHandlerWarning(ctx, this.#changeOrder);
   }
 
   /** Must be called when the backlog or a hold may have changed. */
@@ -128,6 +132,7 @@ export class Scheduler {
     for (let turn = this.#findTurn(); turn !== undefined; turn = this.#findTurn()) {
       this.#takeTurn(turn);
     }
+    this.#wakeAt = Math.min(this.#wakeAt, this.#slowHandlers.check());
     if (this.#wakeAt !== blocked) {
       this.#cancelTimer = schedule(this.#wakeAt - now(), () => this.wake());
     }
@@ -235,12 +240,18 @@ export class Scheduler {
   async #run(batch: Batch, prepared: PreparedRun): Promise<void> {
     const origin = describeOrigin(batch);
     const active = this.#recordStart(batch);
-    const { controller, handler } = active;
-    const run = await this.#runner.run(handler.script, prepared.event, origin, controller.signal);
+    const { signal } = active.controller;
+    const { changes } = this.#ctx.backlog;
+    const passing = batch.filter(isChange).filter((delivery) => recordPasses(changes, delivery));
+    // Only the repeat of a join depends on whether the script reads its input.
+    const watchesInput = passing[0]?.type === "join";
+    const { script } = active.handler;
+    const run = await this.#runner.run(script, prepared.event, origin, signal, watchesInput);
     this.#recordEnd(active, run);
 
     if (run.isOk) this.#recordSuccess(active, run);
     else this.#recordFailure(active, run);
+    queueRepeats(this.#ctx, batch);
     prepared.onEnd?.(run);
     this.wake();
   }
@@ -250,8 +261,7 @@ export class Scheduler {
     const { backlog, handlers, now, runs } = this.#ctx;
     const [head] = batch;
     const { handler, retry } = head;
-    if (isChangeBatch(batch)) this.#changeOrder.recordStart(batch);
-    else if (isMessage(head)) this.#messageOrder.recordStart(head);
+    if (isMessage(head)) this.#messageOrder.recordStart(head);
     if (handler.followsPool) backlog.changes.commitAndStartRound(handler.group);
 
     const active = { handler, batch, startedAt: now(), retry, controller: new AbortController() };
@@ -269,6 +279,7 @@ export class Scheduler {
   #recordEnd(active: ActiveRun, run: CompletedRun): void {
     this.#ctx.runs.delete(active);
     for (const delivery of active.batch) delivery.end();
+    for (const delivery of active.batch.filter(isChange)) delivery.recordInputUse(run);
     this.#changeOrder.recordEnd(active.handler.group);
     void this.#messageOrder.recordEnd(active.handler.script, run);
   }
@@ -306,6 +317,7 @@ export class Scheduler {
     for (const delivery of failed) {
       if (delivery.retry?.failedRun.id === request.originalRunId) backlog.finish(delivery, run.id);
     }
+    queueRepeats(this.#ctx, failed);
   }
 }
 

@@ -1,10 +1,9 @@
-// A departure waits less for a slow handler than a join does, and in a pool it also goes first. It
-// could therefore remove the proxy's last server while the replacement is still queued.
+// A departure can go before its group's joins, so it could remove the proxy's last server while the
+// replacement is still queued.
 
 import type { DispatchContext } from "../context.js";
 import type { ChangeDelivery } from "../delivery.js";
 import { indexDepartures } from "../queue/departure-index.js";
-import { followInPlaceOfJoin } from "../queue/repeats.js";
 import { PendingJoins } from "./pending-joins.js";
 
 /** The keys of the servers that the proxy should have. */
@@ -39,20 +38,9 @@ export function listReplacements(
   return joins.list().filter(canGoFirst);
 }
 
-/** Puts joins before a departure. Returns false if that changes nothing, so the departure can run. */
-export function expediteJoins(
-  ctx: DispatchContext,
-  departure: ChangeDelivery,
-  replacements: readonly ChangeDelivery[],
-): boolean {
-  // A superseded departure cannot be repeated in place of the joins, so a reload script could miss
-  // them. It takes only the oldest along, which an earlier handler adds first.
-  const isAllowed = ({ eventId }: ChangeDelivery): boolean =>
-    departure.standing !== "superseded" || eventId === replacements[0]?.eventId;
-  const joins = replacements.filter((join) => !join.isExpedited && isAllowed(join));
-  for (const join of joins) {
-    join.expedite("replacement");
-    followInPlaceOfJoin(ctx.backlog.changes, ctx.handlers, departure, join);
-  }
+/** Puts a pool's joins before a departure. Returns false if that changes nothing, so the departure can run. */
+export function expediteJoins(replacements: readonly ChangeDelivery[]): boolean {
+  const joins = replacements.filter(({ isExpedited }) => !isExpedited);
+  for (const join of joins) join.expedite("replacement");
   return joins.length > 0;
 }

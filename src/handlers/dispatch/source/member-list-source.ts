@@ -11,7 +11,7 @@ import { type DispatchContext, listAlive, type PreparedRun, type Source } from "
 import { type Batch, type ChangeBatch, type ChangeDelivery, isNonEmpty } from "../delivery.js";
 import { type Handler, isStateHandler } from "../handler.js";
 import { matchesStateFilter } from "../handler-spec.js";
-import { expediteJoins, listReplacements } from "./expedite-joins.js";
+import { listReplacements } from "./expedite-joins.js";
 
 /** Changes come in bursts, so a state handler starts only after this long without a change. */
 const debounceDelay: Millis = 50;
@@ -56,19 +56,22 @@ export class MemberListSource implements Source {
     this.#cancelDebounce = this.#ctx.schedule(delay, () => this.#queueChangedLists());
   }
 
-  /** Keeps departures from removing the last member of a role while an older join is waiting. */
-  reviseBatch(batch: ChangeBatch): ChangeBatch | "reordered" {
+  /** Without a pool, the alive members with the same role are treated as the proxy's servers. */
+  listReplacements(departure: ChangeDelivery): readonly ChangeDelivery[] {
+    const role = getRole(departure.change.member);
+    const peers = listAlive(this.#ctx)?.filter((member) => getRole(member) === role);
+    return listReplacements(this.#ctx, departure, new Set(peers?.map(({ name }) => name)));
+  }
+
+  /** Keeps a batch from taking the last member of a role along, past the join that replaces it. */
+  reviseBatch(batch: ChangeBatch): ChangeBatch {
     if (batch[0].type !== "departure") return batch;
     for (const departures of groupBy(batch, ({ change }) => getRole(change.member)).values()) {
-      const joins = this.#listOlderReplacements(departures);
-      if (joins.length === 0) continue;
-
-      // A join never passes a departure, so those that came before all the joins run by themselves.
-      const oldestJoin = joins.reduce((a, b) => (b.eventId < a.eventId ? b : a));
-      const before = batch.filter(({ firstEventId }) => firstEventId < oldestJoin.eventId);
+      const newest = departures.reduce((a, b) => (b.firstEventId > a.firstEventId ? b : a));
+      const [join] = this.listReplacements(newest);
+      if (join === undefined || join.eventId >= newest.firstEventId) continue;
+      const before = batch.filter(({ firstEventId }) => firstEventId < join.eventId);
       if (isNonEmpty(before)) return this.reviseBatch(before);
-
-      if (expediteJoins(this.#ctx, departures[0], joins)) return "reordered";
     }
     return batch;
   }
@@ -87,20 +90,6 @@ export class MemberListSource implements Source {
 
   stop(): void {
     this.#cancelDebounce();
-  }
-
-  /**
-   * Lists the joins that could replace the departures of one role, and came before one of them.
-   * Without a pool, the alive members with that role are treated as the proxy's servers.
-   */
-  #listOlderReplacements(departures: ChangeBatch): readonly ChangeDelivery[] {
-    const role = getRole(departures[0].change.member);
-    const peers = listAlive(this.#ctx)?.filter((member) => getRole(member) === role);
-    const names = new Set(peers?.map(({ name }) => name));
-    const newest = departures.reduce((a, b) => (b.firstEventId > a.firstEventId ? b : a));
-    return listReplacements(this.#ctx, newest, names).filter(
-      ({ eventId }) => eventId < newest.firstEventId,
-    );
   }
 
   /**

@@ -194,15 +194,17 @@ export class PoolSource implements PoolHandlers, Source {
     return this.#delaysDrain(delivery) ? maxRetryDelay.drain : maxRetryDelay.other;
   }
 
+  listReplacements(departure: ChangeDelivery): readonly ChangeDelivery[] {
+    return listReplacements(this.#ctx, departure, this.rotation.servers);
+  }
+
   reviseBatch(batch: ChangeBatch): ChangeBatch | "reordered" {
     const [head] = batch;
     // A state handler applies its joins and departures together, and is idempotent.
     if (isStateHandler(head.handler)) return batch;
     switch (head.type) {
-      case "departure": {
-        const replacements = listReplacements(this.#ctx, head, this.rotation.servers);
-        return expediteJoins(this.#ctx, head, replacements) ? "reordered" : batch;
-      }
+      case "departure":
+        return expediteJoins(this.listReplacements(head)) ? "reordered" : batch;
       case "join": {
         const joins = this.#limitJoins(batch);
         const hasQueuedUndo = mayStartWithUndo(head) && undoJoins(this.#ctx, joins, this.rotation);

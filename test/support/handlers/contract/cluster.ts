@@ -15,6 +15,8 @@ export interface Server {
   member: Member;
   isDrained: boolean;
   stoppedAt?: Instant;
+  /** When it has stopped or, in a pool, been drained. */
+  readonly departures: Instant[];
 }
 
 /** Returns the line for a member in the proxy's list. */
@@ -79,7 +81,7 @@ export class Cluster {
     const name = old && reuse !== "address" ? old.member.name : `web${id}`;
     const ip = old && reuse !== "name" ? old.ip : `10.0.${id >> 8}.${id & 255}`;
     const member = createMember(name, { ip, tags: { id: `${id}`, version } });
-    const server = { ip, member, startedAt: now, isDrained: false };
+    const server = { ip, member, startedAt: now, isDrained: false, departures: [] };
     this.servers.push(server);
     return server;
   }

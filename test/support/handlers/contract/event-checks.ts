@@ -16,6 +16,7 @@ export function* checkEvents(world: World): Iterable<string> {
       yield* checkNoUpdateAfterDeparture(runs);
       if (!world.setup.hasPool) yield* checkJoinsFollowDepartures(runs, world);
     }
+    yield* checkNoFalseDeparture(life, world);
     yield* checkOneReplacement(life, world);
     yield* checkMemberList(life);
     yield* checkUserEventOrder(life);
@@ -75,6 +76,35 @@ function* checkJoinsFollowDepartures(runs: readonly Run[], { cluster }: World): 
       if (later !== undefined)
         yield `${describe(run)} gets the departure of ${name} after the later join of ${later.member.name}`;
     }
+  }
+}
+
+/** A script removes a server that has never left only as the undo of a failed join in its own group. */
+function* checkNoFalseDeparture({ runs }: AgentLife, { cluster, setup }: World): Iterable<string> {
+  const getGroup = (script: string): string =>
+    ["add", "remove", "failing-join-notifier"].includes(script) ? "partial" : script;
+  const failedJoins = new Set<string>();
+  for (const run of runs) {
+    for (const member of run.members) {
+      const key = `${getGroup(run.script)} ${formatLine(member)}`;
+      if (run.event.kind === "member-join" && run.isOk === false) failedJoins.add(key);
+      if (!isDeparture(run.event) || (setup.hasPool && failedJoins.has(key))) continue;
+      if (!cluster.findServer(member).departures.some((time) => time <= run.startedAt))
+        yield `${describe(run)} gets a departure of ${member.name}, which has never left`;
+    }
+  }
+}
+
+/** Unless it passes the writer, a separate reload gets each departure at most once. */
+export function* checkNoRepeatedDeparture({ cluster, runs }: World): Iterable<string> {
+  const departed = runs
+    .filter(({ event, script }) => script === "reload" && isDeparture(event))
+    .flatMap(({ members }) => members);
+  // A pool's departure has the member as the script last saw it, which can be an earlier life.
+  for (const [name, { length }] of groupBy(departed, (member) => member.name)) {
+    const lives = cluster.servers.filter(({ member }) => member.name === name);
+    const count = lives.flatMap(({ departures }) => departures).length;
+    if (length > count) yield `reload gets ${length} departures of ${name} instead of ${count}`;
   }
 }
 

@@ -83,6 +83,11 @@ function historiesOf(actions: typeof commonActions): fc.Arbitrary<History> {
 
 export const histories = historiesOf(commonActions);
 
+/** A restart can lose a departure or give one again, whatever the order of the handlers. */
+export const historiesWithoutRestart = histories.map((history) =>
+  history.filter(([{ kind }]) => kind !== "restart"),
+);
+
 /** Adds servers that make the script fail, and more joins at once than fit in a script's first batch. */
 export const wholeListHistories = historiesOf([
   ...commonActions,

@@ -8,7 +8,7 @@
 import type { Member } from "../../../../src/base/cluster/member.js";
 import { formatLine, isSameHost } from "./cluster.js";
 import { subtract } from "./proxy-checks.js";
-import { partialNeighbours, writerScripts } from "./setups.js";
+import { writerScripts } from "./setups.js";
 import { isDeparture } from "./site.js";
 import type { Run, World } from "./world.js";
 
@@ -20,7 +20,6 @@ interface Limitation {
 
 export const limitations: readonly Limitation[] = [
   { quote: "a script that only appends writes duplicates", applies: hasAppendedAgain },
-  { quote: "is not repeated for them", applies: hasJoinAfterLastReload },
   { quote: "a failed run is not retried", applies: hasFailureWithoutRetry },
   { quote: "cannot see background work fail", applies: ({ site }) => site.hasHiddenFailure },
   { quote: "a restart loses the pending departures", applies: hasLostDeparture },
@@ -38,24 +37,6 @@ function hasAppendedAgain({ lives, runs, setup }: World): boolean {
     const isAddedAgain = (member: Member) => listLaterRuns(edits, run, member)[0]?.script === "add";
     return run.script === "add" && !run.isOk && run.members.some(isAddedAgain);
   });
-}
-
-/** After a slow or failed run in its group, the writer has added a server after the last reload. */
-function hasJoinAfterLastReload({ runs, setup }: World): boolean {
-  const lastReload = runs.findLast(({ script }) => script === "reload");
-  if (lastReload === undefined) return false;
-  const isInWritersGroup = (run: Run): boolean =>
-    isWriter(run) || (setup.writer.endsWith("-pair") && partialNeighbours.includes(run.script));
-  const isLate = runs
-    .filter(isInWritersGroup)
-    .some(({ endedAt, isOk, startedAt }) => !isOk || endedAt - startedAt > 10_000);
-  return (
-    isLate &&
-    runs.some(
-      (run) =>
-        isWriter(run) && run.event.kind === "member-join" && run.endedAt >= lastReload.endedAt,
-    )
-  );
 }
 
 function hasFailureWithoutRetry({ runs, setup }: World): boolean {

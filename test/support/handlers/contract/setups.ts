@@ -23,7 +23,6 @@ const writers = {
 
 export const writerScripts: readonly string[] = ["add", "remove", "update"];
 
-/** Takes longer than any change waits for it. */
 const sluggishNotifier = `${changes}=sluggish-notifier`;
 
 /** Handlers for member events that do not touch the proxy. */
@@ -36,13 +35,6 @@ const neighbours = [
   "retry:member-update=failing-tag-reporter",
   "member-update=sluggish-tag-reporter",
   "state=render",
-];
-
-/** The neighbours that take only some member events, and so form a group with a pair of writers. */
-export const partialNeighbours: readonly string[] = [
-  "failing-join-notifier",
-  "failing-tag-reporter",
-  "sluggish-tag-reporter",
 ];
 
 const messageHandlers = [
@@ -116,7 +108,7 @@ export const serfSetups: fc.Arbitrary<Setup> = fc
     after: [...after, ...replacer, ...messages],
   }));
 
-/** A small pool whose first handler is overtaken: a notifier, or the writer before a separate reload. */
+/** A small pool whose first handler is slow: a notifier, or the writer before a separate reload. */
 export const slowFirstHandlerSetups: fc.Arbitrary<Setup> = fc
   .record({
     servers: fc.constantFrom(2, 2, 3),
@@ -126,6 +118,7 @@ export const slowFirstHandlerSetups: fc.Arbitrary<Setup> = fc
       { before: [sluggishNotifier], takes: 1_000, reload: "inline" },
       { before: [], takes: 3_000, reload: "separate" },
       { before: [], takes: 8_000, reload: "separate" },
+      { before: [], takes: 12_000, reload: "separate" },
     ),
   })
   .map(({ slowHandler, ...setup }) => ({
@@ -141,6 +134,19 @@ export const slowFirstHandlerSetups: fc.Arbitrary<Setup> = fc
 export const slowWriterSetups = slowFirstHandlerSetups.filter(
   ({ reload }) => reload === "separate",
 );
+
+/** A writer and a separate reload, without other handlers. `fields` has the arbitraries that differ. */
+export function separateReloadSetups(fields: Record<string, fc.Arbitrary<unknown>>) {
+  return fc
+    .record({
+      ...commonFields,
+      hasPool: fc.boolean(),
+      writer: fc.constantFrom("list-members", "editing-script", "editing-pair"),
+      fault: fc.constant("none"),
+      ...fields,
+    })
+    .map((setup) => ({ ...setup, reload: "separate", retries: true, before: [], after: [] }));
+}
 
 /** Returns the values of `-event-handler`. */
 export function listHandlers({ after, before, reload, retries, writer }: Setup): string[] {

@@ -61,6 +61,12 @@ export class Site {
     return quickRun;
   }
 
+  /** The reload and the whole-list scripts do not read which members an event is about. */
+  ignoresInput(script: string): boolean {
+    const writesWholeList = /^(pool-servers|list-members)/.test(this.#setup.writer);
+    return script === "reload" || (writesWholeList && writerScripts.includes(script));
+  }
+
   #runWriter(event: HandlerEvent, shell: Shell): FakeOutcome {
     const { isProxyLocal, reload, takes } = this.#setup;
     const edit = this.#selectEdit(event, shell);

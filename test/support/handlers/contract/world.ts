@@ -148,6 +148,7 @@ export class World {
   #stop(server: Server | undefined, status: "left" | "failed"): void {
     if (server === undefined) return;
     server.stoppedAt = this.agent.now;
+    server.departures.push(this.agent.now);
     server.member = { ...server.member, status };
     this.#publish(status === "left" ? "member-leave" : "member-failed", [server]);
   }
@@ -157,6 +158,7 @@ export class World {
     const tags = new Map(server.member.tags).set(tag, value);
     server.member = { ...server.member, tags };
     server.isDrained = tags.get("state") === "draining";
+    if (value === "draining" && this.setup.hasPool) server.departures.push(this.agent.now);
     this.#publish("member-update", [server]);
   }
 
@@ -263,7 +265,7 @@ export class World {
       run.endedAt = agent.now;
       run.isOk = isOk;
     };
-    return { ...outcome, onExit };
+    return { ...outcome, onExit, ignoresInput: this.site.ignoresInput(script) };
   }
 
   #note(format: () => string): void {

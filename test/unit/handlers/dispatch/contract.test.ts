@@ -2,11 +2,16 @@ import { readFileSync } from "node:fs";
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { minutes } from "../../../../src/base/units.js";
-import { checkEvents } from "../../../support/handlers/contract/event-checks.js";
+import { formatLines } from "../../../support/handlers/contract/cluster.js";
+import {
+  checkEvents,
+  checkNoRepeatedDeparture,
+} from "../../../support/handlers/contract/event-checks.js";
 import {
   churnHistories,
   type History,
   histories,
+  historiesWithoutRestart,
   rollingRestarts,
   wholeListHistories,
 } from "../../../support/handlers/contract/histories.js";
@@ -23,6 +28,7 @@ import {
 } from "../../../support/handlers/contract/proxy-checks.js";
 import {
   type Setup,
+  separateReloadSetups,
   serfSetups,
   slowFirstHandlerSetups,
   slowWriterSetups,
@@ -210,6 +216,46 @@ test("a separate reload after a slow writer ends with the rotation, however quic
     examples: [returnsAfterPassedJoin, replacementsAtReusedAddresses],
   });
 });
+
+const { constant, constantFrom } = fc;
+
+test.for([
+  { writer: "of 3 s", repeats: false, fields: { takes: constant(3_000) } },
+  {
+    writer: "of 12 s without a pool",
+    repeats: false,
+    fields: { takes: constant(12_000), hasPool: constant(false) },
+  },
+  {
+    writer: "of 12 s in a pool",
+    repeats: true,
+    fields: { takes: constant(12_000), hasPool: constant(true) },
+  },
+  {
+    writer: "that fails",
+    repeats: true,
+    fields: { fault: constantFrom("fails-first", "fails-last") },
+  },
+])(
+  "a separate reload after a writer $writer ends with the right list",
+  { timeout: 0 },
+  async ({ fields, repeats }) => {
+    const setups = separateReloadSetups(fields);
+    const property = fc.asyncProperty(setups, historiesWithoutRestart, async (setup, history) => {
+      const world = new World(setup);
+      await world.play(history);
+      await world.settle(minutes(10));
+      expectNoViolation(world, [...checkEvents(world), ...checkPoolIsApplied(world)]);
+      if (!repeats) expectNoViolation(world, [...checkNoRepeatedDeparture(world)]);
+      // If the writer's own file is wrong, no order of the handlers could help.
+      const { file } = world.site;
+      const isFileWrong = formatLines(file).join() !== formatLines(world.rotation).join();
+      if (isFileWrong && limitations.some(({ applies }) => applies(world))) return;
+      expectNoViolation(world, [...checkProxy(world)]);
+    });
+    await fc.assert(property, { numRuns: getHistoryCount(300) });
+  },
+);
 
 test.for(limitations)("the manual lists the limitation $quote", ({ quote }) => {
   const [, section] = readFileSync("docs/reference/handlers.md", "utf8").split(

@@ -466,7 +466,7 @@ const summarize = (kind: string, address: string) =>
 const eventCycle = ["member-update", "member-failed", "member-join"] as const;
 
 test("runs the join and leave/failed handlers in event order while an earlier unfiltered handler moves on", async () => {
-  const { hub, gate, waitForRuns, readOutput } = createTestHub([
+  const { hub, advance, gate, waitForRuns, readOutput } = createTestHub([
     "*=echo heard >>$DIR/order",
     "member-join=cd $DIR || exit; read _ <gate; echo added >>order",
     "member-leave,member-failed=echo removed >>$DIR/order",
@@ -475,11 +475,30 @@ test("runs the join and leave/failed handlers in event order while an earlier un
   hub.dispatch(memberEvent("member-join", createMember("a")));
   await waitForRuns(1);
   hub.dispatch(memberEvent("member-failed", createMember("b")));
+  await advance(2_000);
   await waitForRuns(2);
   expect(readOutput("order")).toBe("heard\nheard\n");
   await open();
   await waitForRuns(4);
   expect(readOutput("order")).toBe("heard\nheard\nadded\nremoved\n");
+});
+
+test.runIf(process.platform === "linux").for([
+  { input: "ignores", command: "true", runs: "join join update " },
+  { input: "redirects", command: "cat </dev/null", runs: "join join update " },
+  { input: "reads", command: "cat >/dev/null", runs: "join update " },
+])("after a retried join, a later script that $input its input gets $runs", async (example) => {
+  const { hub, advance, waitForRuns, readOutput } = createTestHub([
+    "retry:member-join=cd $DIR || exit; test -e tried || ! touch tried",
+    `${example.command}; printf '%s ' "$SERF_EVENT" >>$DIR/runs`,
+  ]);
+  hub.dispatch(memberEvent("member-join", createMember("a")));
+  await waitForRuns(2);
+  await advance(1_000);
+  await waitForRuns(3);
+  hub.dispatch(memberEvent("member-update", createMember("a")));
+  await eventually("the update has run", () => readOutput("runs").includes("update"));
+  expect(readOutput("runs").replaceAll("member-", "")).toBe(example.runs);
 });
 
 test("on reload, lets running scripts finish and drops queued events only for removed handlers", async () => {

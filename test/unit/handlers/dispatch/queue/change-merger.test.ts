@@ -182,10 +182,11 @@ describe("without a pool", () => {
   });
 });
 
-describe("a departure that has overtaken a slow handler", () => {
-  async function overtake(result = "ok") {
-    const site = createManualHub("slow", "retry:*=reload");
+describe("a departure that has passed a handler whose retry is slow", () => {
+  async function pass(result = "ok") {
+    const site = createManualHub("retry:*=slow", "retry:*=reload");
     await site.send(change("leave", "x1"));
+    await site.finish("slow", "failed");
     await site.advance(2_000);
     await site.finish("reload", result);
     site.fail();
@@ -198,26 +199,25 @@ describe("a departure that has overtaken a slow handler", () => {
   }
 
   test.for(["x1", "x2"])("is not repeated after %s has joined at its address", async (name) => {
-    const site = await overtake();
+    const site = await pass();
     await site.send(change("join", name));
     expect(await listLaterReloads(site)).toEqual([`reload member-join ${name}`]);
   });
 
   test("is not repeated in addition to its retry", async () => {
-    expect(await listLaterReloads(await overtake("failed"))).toEqual(["reload member-leave x1"]);
+    expect(await listLaterReloads(await pass("failed"))).toEqual(["reload member-leave x1"]);
   });
 
   test("is repeated although the member has been reaped", async () => {
-    const site = await overtake();
-    site.fail(/reload member-reap/);
+    const site = await pass();
     await site.send(change("reap", "x1"));
-    site.fail();
     expect(await listLaterReloads(site)).toContain("reload member-leave x1");
   });
 
   test("is repeated if it is still running when that handler finishes", async () => {
-    const site = createManualHub("slow", "reload");
+    const site = createManualHub("retry:*=slow", "reload");
     await site.send(change("leave", "x"));
+    await site.finish("slow", "failed");
     await site.advance(2_000);
     await site.finish("slow");
     expect(await site.finish("reload")).toEqual(["reload member-leave x"]);
@@ -225,7 +225,7 @@ describe("a departure that has overtaken a slow handler", () => {
 
   test("leaves nothing pending for a handler that a reload has removed", async () => {
     const site = await createManualPool(["slow", "reload"], [a, b]);
-    await site.deliver([a], 2_000);
+    await site.deliver([a], 10_000);
     await site.finish("reload");
     site.setHandlers(["slow"]);
     await site.finish("slow");
@@ -289,19 +289,11 @@ test("an earlier state handler does not keep a join and a departure from cancell
   expect(await site.advance(5_000)).toEqual([]);
 });
 
-test("a departure is not repeated in place of a join once its server is back", async () => {
-  const site = await createPool(["member-join=add", "reload"], [a]);
-  site.script = (_line, script) => ({ takes: script === "add" ? 5_000 : 0 });
-  await site.deliver([b]);
-  expect(await site.deliver([a, b], 60_000)).toEqual(["add member-join a", "reload member-join a"]);
-});
-
-test("a departure is repeated for every handler that has overtaken a slow one", async () => {
-  const site = new VirtualHub(["slow", "first", "second"]);
-  site.script = (_line, script) => ({ takes: script === "slow" ? 5_000 : 0 });
-  await site.send(change("leave", "x"));
-  await site.advance(4_999);
-  expect(await site.advance(1)).toEqual(["first member-leave x", "second member-leave x"]);
+test("a departure is repeated for every handler that has passed a slow one", async () => {
+  const site = await createPool(["slow", "first", "second"], [a, b]);
+  site.script = (_line, script) => ({ takes: script === "slow" ? 15_000 : 0 });
+  expect(await site.deliver([a], 14_999)).toHaveLength(3);
+  expect(await site.advance(1)).toEqual(["first member-leave b", "second member-leave b"]);
 });
 
 test("a departure from a new address is repeated after the retry of that from the old one", async () => {
@@ -315,7 +307,7 @@ test("a departure from a new address is repeated after the retry of that from th
   site.script = (_line, script, { members }) =>
     void runs.push(`${script} ${members[0].address.ip.join(".")}`);
   await site.advance(60_000);
-  expect(runs).toEqual(["write 10.0.0.120", "reload 10.0.1.1"]);
+  expect(runs).toEqual(["write 10.0.0.120", "reload 10.0.0.120"]);
 });
 
 test("a failed update does not give its address to a departure from a new one", async () => {

@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { change, userEvent } from "../../../../support/handlers/handler-events.js";
 import {
+  atVersion,
   createManualHub,
   createManualPool,
   createPool,
@@ -13,65 +14,39 @@ const [a, b, c] = [poolServer("a"), poolServer("b"), poolServer("c")];
 
 describe("behind a slow handler", () => {
   test.for([
-    { kind: "leave", delay: 1_000 },
-    { kind: "join", delay: 10_000 },
-    { kind: "update", delay: 10_000 },
-  ])("a $kind waits $delay ms for a run that is a second old", async ({ delay, kind }) => {
-    const site = createManualHub("slow", `member-${kind}=next`);
-    await site.send(userEvent("deploy"));
-    await site.advance(1_000);
-    expect(await site.send(change(kind, "x"))).toEqual([]);
-    expect(await site.advance(delay - 1)).toEqual([]);
-    expect(await site.advance(1)).toEqual([`next member-${kind} x`]);
-  });
-
-  /** Returns when `next` has handled a change with which `slow` is still busy. */
-  async function overtake(kind) {
-    const site = createManualHub("retry:*=slow", "member-join=add", "member-leave=remove");
+    { kind: "leave", result: "ok" },
+    { kind: "join", result: "failed" },
+    { kind: "update", result: "timed out" },
+  ])("a $kind waits until the run has ended as $result", async ({ kind, result }) => {
+    const site = createManualHub("retry:*=slow", `member-${kind}=next`);
     await site.send(change(kind, "x"));
-    await site.advance(10_000);
-    await site.finish(kind === "join" ? "add" : "remove");
-    return site;
-  }
-
-  test("departures wait again only once it has caught up", async () => {
-    const site = await overtake("leave");
-    await site.send(change("update", "a"));
-    // Each departure that has overtaken is also repeated.
-    for (const script of ["slow", "remove"]) await site.finish(script);
-    expect(await site.send(change("leave", "y"))).toEqual(["remove member-leave y"]);
-    for (const script of ["remove", "slow", "slow", "remove"]) await site.finish(script);
-    expect(await site.send(change("leave", "z"))).toEqual(["slow member-leave z"]);
-  });
-
-  test("a join still waits after a departure has overtaken it", async () => {
-    const site = await overtake("leave");
-    expect(await site.send(change("join", "y"))).toEqual([]);
-  });
-
-  test("nothing waits after a join has overtaken it", async () => {
-    const site = await overtake("join");
-    expect(await site.send(change("leave", "y"))).toEqual(["remove member-leave y"]);
-    await site.finish("remove");
-    expect(await site.send(change("join", "z"))).toEqual(["add member-join z"]);
+    expect(await site.advance(600_000)).toEqual([]);
+    expect(await site.finish("slow", result)).toEqual([`next member-${kind} x`]);
   });
 
   test.for([
-    { result: "failed", runs: ["slow member-leave y"] },
-    { result: "timed out", runs: ["slow member-leave y", "remove member-leave y"] },
-  ])("a departure starts $runs after the slow run has $result", async ({ result, runs }) => {
-    const site = await overtake("leave");
-    // This join waits for the backoff, so it does not count as being behind.
-    await site.send(change("join", "x"));
-    expect(await site.finish("slow", result)).toEqual(["add member-join x"]);
-    await site.finish("add");
-    expect(await site.send(change("leave", "y"))).toEqual(runs);
+    { target: [a], run: "member-leave b" },
+    { target: [a, b, c], run: "member-join c" },
+    { target: [a, atVersion(2, b)], run: "member-update b" },
+  ])("a pool's $run waits until the run is 10 s old", async ({ run, target }) => {
+    const site = await createManualPool(["slow", "next"], [a, b]);
+    await site.send(userEvent("deploy"));
+    await site.advance(4_000);
+    expect(await site.deliver(target, 5_999)).toEqual([]);
+    expect(await site.advance(1)).toEqual([`next ${run}`]);
   });
 
-  test("a change waits without a limit within its group", async () => {
-    const site = createManualHub("slow", "member-join=add", "member-update=retag");
-    await site.send(change("join", "x"), change("update", "x"));
-    expect(await site.advance(60_000)).toEqual(["add member-join x"]);
+  test("a pool's change waits 10 s for each run, however slow the last one was", async () => {
+    const site = await createManualPool(["slow", "member-join=next"], [a, b]);
+    await site.deliver([a], 30_000);
+    await site.finish("slow");
+    expect(await site.deliver([a, c], 10_299)).toEqual(["slow member-join c"]);
+    expect(await site.advance(1)).toEqual(["next member-join c"]);
+  });
+
+  test("a pool's change waits without a limit within its group", async () => {
+    const site = await createManualPool(["member-join=add", "member-join=notify"], []);
+    expect(await site.deliver([a], 600_000)).toEqual(["add member-join a"]);
   });
 
   test("a departure does not wait for the member's join", async () => {
@@ -80,13 +55,14 @@ describe("behind a slow handler", () => {
     expect(await site.send(change("leave", "x"))).toEqual(["next member-leave x"]);
   });
 
-  test("a departure does not wait for a retry, and does not warn", async () => {
+  test("a departure waits for its turn behind the retry of another member", async () => {
     const site = createManualHub("retry:*=slow", "member-leave=next");
     await site.send(change("join", "x"));
     await site.finish("slow", "failed");
     await site.advance(1_000);
-    expect(await site.send(change("leave", "y"))).toEqual(["next member-leave y"]);
-    expect(site.log.lines.join()).not.toContain("handler is slow");
+    expect(await site.send(change("leave", "y"))).toEqual([]);
+    expect(await site.finish("slow")).toEqual(["slow member-leave y"]);
+    expect(await site.finish("slow")).toEqual(["next member-leave y"]);
   });
 
   test.for([
@@ -120,15 +96,14 @@ test("a pool's failed join waits up to 2 s with its undo while a later handler r
 });
 
 describe("the join that replaces a pool's only server", () => {
-  test("passes a slow handler with the departure, which is repeated once that has added it", async () => {
+  test.for([
+    { takes: 5_000, delay: 5_000 },
+    { takes: 60_000, delay: 10_000 },
+  ])("holds up the departure for $delay ms behind a run of $takes ms", async ({ delay, takes }) => {
     const site = await createPool(["member-join=add", "reload"], [a]);
-    site.script = (_line, script) => ({ takes: script === "add" ? 5_000 : 0 });
-    expect(await site.deliver([b], 4_999)).toEqual([
-      "add member-join b",
-      "reload member-join b",
-      "reload member-leave a",
-    ]);
-    expect(await site.advance(60_000)).toEqual(["reload member-leave a"]);
+    site.script = (_line, script) => ({ takes: script === "add" ? takes : 0 });
+    expect(await site.deliver([b], delay - 1)).toEqual(["add member-join b"]);
+    expect(await site.advance(301)).toEqual(["reload member-join b", "reload member-leave a"]);
   });
 
   test("does not go first if another server remains", async () => {
@@ -164,12 +139,61 @@ test("a join waits for the oldest of several departures, unless it is a pool's",
   expect(await pool.deliver([a, c], 0)).toEqual(["next member-join c"]);
 });
 
-test("a change does not wait for a later handler's older change of the member", async () => {
-  const site = createManualHub("first", "second");
-  await site.send(change("join", "x"), userEvent("1"));
-  await site.finish("first");
-  await site.finish("first");
-  expect(await site.send(change("update", "x"))).toEqual(["first member-update x"]);
+describe("while a later handler runs", () => {
+  async function startSecond() {
+    const site = createManualHub("first", "second");
+    await site.send(change("join", "x"));
+    await site.finish("first");
+    return site;
+  }
+
+  test("the next change starts when that run ends", async () => {
+    const site = await startSecond();
+    expect(await site.send(change("leave", "y"))).toEqual([]);
+    expect(await site.finish("second")).toEqual(["first member-leave y"]);
+  });
+
+  test("the next change waits for up to 2 s, even if it is for the same member", async () => {
+    const site = await startSecond();
+    await site.send(change("update", "x"));
+    expect(await site.advance(1_999)).toEqual([]);
+    expect(await site.advance(1)).toEqual(["first member-update x"]);
+  });
+
+  test("a run that has had its 2 s delays no further change", async () => {
+    const site = await startSecond();
+    await site.advance(2_000);
+    await site.send(change("leave", "y"), change("join", "z"));
+    expect(await site.finish("first")).toEqual(["first member-join z"]);
+  });
+
+  test("a user event does not wait", async () => {
+    const site = await startSecond();
+    expect(await site.send(userEvent("1"))).toEqual(["first user 1"]);
+  });
+
+  test("a retry waits for up to 2 s", async () => {
+    const site = createManualHub("retry:*=first", "second");
+    await site.send(change("join", "x"));
+    await site.finish("first", "failed");
+    expect(await site.advance(1_999)).toEqual([]);
+    expect(await site.advance(1)).toEqual(["first member-join x"]);
+  });
+
+  test("a pool's undo waits for 2 s however old that run is", async () => {
+    const site = await createManualPool(["first", "second"], [a]);
+    await site.deliver([a, b], 20_000);
+    await site.finish("first", "failed");
+    expect(await site.advance(1_999)).toEqual([]);
+    expect(await site.advance(1)).toEqual(["first member-leave b"]);
+  });
+
+  test("a pool's undo does not wait for a state handler", async () => {
+    const site = await createManualPool(["first", "state=second"], [a]);
+    await site.deliver([a, b]);
+    await site.finish("first", "failed");
+    expect(await site.advance(1_000)).toEqual(["first member-leave b"]);
+  });
 });
 
 test("within a group, an update waits for the join of a later handler", async () => {
@@ -183,51 +207,34 @@ test("within a group, an update waits for the join of a later handler", async ()
   ]);
 });
 
-test("without a pool, the retry of a join does not wait for a later handler", async () => {
-  const site = createManualHub("retry:*=first", "second");
-  await site.send(change("join", "x"));
-  await site.finish("first", "failed");
-  expect(await site.advance(1_000)).toEqual(["first member-join x"]);
-});
-
-test.for([
-  { retry: "a departure", later: "second", target: [a], server: "b" },
-  { retry: "a join", later: "state=second", target: [a, b, c], server: "c" },
-])("a pool's retry of $retry does not wait for $later", async ({ later, server, target }) => {
-  const site = await createManualPool(["first", later], [a, b]);
-  await site.deliver(target);
-  await site.finish("first", "failed");
-  expect(await site.advance(1_000)).toEqual([`first member-leave ${server}`]);
-});
-
-test("a slow handler has caught up although a later one is still running", async () => {
-  const site = createManualHub(
-    "member-leave,user=slow",
-    "member-join,member-leave,member-failed=next",
-  );
-  await site.send(change("leave", "x"));
-  await site.advance(2_000);
-  await site.finish("slow");
-  await site.finish("next");
-  await site.send(change("leave", "y"));
-  expect(await site.finish("next")).toEqual([]);
-});
-
 describe("the departure of the last server", () => {
   const d = poolServer("d");
 
   test.for([
-    { reuse: "no address", reused: [], joins: "b c" },
-    { reuse: "its address", reused: [{ ...d, ip: a.ip }], joins: "b" },
-  ])(
-    "takes the joins of $joins past a slow handler if another reuses $reuse",
-    async ({ joins, reused }) => {
-      const site = await createManualPool(["member-join=slow", "next"], [a]);
-      await site.deliver([a, b], 0);
-      await site.deliver([a, b, c], 0);
-      expect(await site.deliver([b, c, ...reused], 0)).toEqual([`next member-join ${joins}`]);
-    },
-  );
+    { reuse: "no address", reused: [] },
+    { reuse: "its address", reused: [{ ...d, ip: a.ip }] },
+  ])("follows the joins past a slow handler if another reuses $reuse", async ({ reused }) => {
+    const site = await createManualPool(["member-join=slow", "next"], [a]);
+    await site.deliver([a, b], 0);
+    await site.deliver([a, b, c], 0);
+    expect(await site.deliver([b, c, ...reused], 10_000)).toEqual(["next member-join b c"]);
+    await site.finish("next");
+    expect(await site.advance(300)).toEqual(["next member-leave a"]);
+  });
+
+  test("follows a join that gives a later handler time to finish", async () => {
+    const site = await createManualPool(["member-join=add", "other", "member-leave=remove"], [a]);
+    await site.deliver([a, c], 0);
+    await site.finish("add");
+    site.fail();
+    await site.deliver([b], 0);
+    const runs = [...(await site.advance(1_000)), ...(await site.finish("other"))];
+    runs.push(...(await site.advance(60_000)));
+    expect(runs.filter((run) => !run.startsWith("other"))).toEqual([
+      "add member-join b",
+      "remove member-leave a c",
+    ]);
+  });
 
   test("does not wait for a second join script once the first has added a server", async () => {
     const site = await createManualPool(
@@ -236,7 +243,7 @@ describe("the departure of the last server", () => {
     );
     await site.deliver([a, b]);
     await site.finish("add");
-    expect(await site.deliver([b])).toEqual(["remove member-leave a"]);
+    expect(await site.deliver([b], 2_000)).toEqual(["remove member-leave a"]);
   });
 });
 
@@ -246,20 +253,9 @@ test("a group's second script waits for the first, even if that is busy as a sta
   expect([...(await site.send(change("leave", "x"))), ...(await site.advance(60_000))]).toEqual([]);
 });
 
-test("a slow handler has not caught up while it is still busy with a user event", async () => {
-  const site = createManualHub("slow", "member-leave=next");
-  await site.send(change("leave", "x"));
-  await site.advance(2_000);
-  await site.finish("next");
-  await site.send(userEvent("1"), change("leave", "y"));
-  await site.finish("next");
-  expect(await site.finish("slow")).toEqual(["slow user 1"]);
-  expect(await site.send(change("leave", "z"))).toEqual(["next member-leave z"]);
-});
-
 test("a retry does not wait for a handler that its first attempt has passed", async () => {
   const site = await createManualPool(["member-join=slow", "next"], [a]);
-  await site.deliver([b], 0);
+  await site.deliver([b], 10_000);
   site.fail();
   await site.finish("next", "failed");
   expect(await site.advance(2_000)).toContain("next member-join b");
@@ -295,13 +291,17 @@ test("the last server's replacement still goes first after a reload has added a 
   expect(await site.advance(0)).toEqual(["add member-join b"]);
 });
 
-test("the last server's replacement passes a handler that is pausing after a run", async () => {
+test("the last server's departure waits while its replacement's handler is pausing after a run", async () => {
   const site = await createPool(
     ["member-join,user=add", "member-join,member-leave,member-failed=next"],
     [a],
   );
   await site.send(userEvent("1"));
-  expect(await site.deliver([b], 0)).toEqual(["next member-join b"]);
+  expect(await site.deliver([b], 5_000)).toEqual([
+    "add member-join b",
+    "next member-join b",
+    "next member-leave a",
+  ]);
 });
 
 test("a pool's failed join does not wait for a new join of its own handler", async () => {

@@ -51,8 +51,9 @@ describe("without a pool", () => {
     { kind: "leave", attempts: 1 },
     { kind: "update", attempts: 10 },
   ])("gives a repeated $kind $attempts attempts", async ({ attempts, kind }) => {
-    const site = createManualHub("slow", "retry:*=reload");
+    const site = createManualHub("retry:*=slow", "retry:*=reload");
     await site.send(change(kind, "x"));
+    await site.finish("slow", "failed");
     await site.advance(10_000);
     await site.finish("reload");
     site.fail(/./);

@@ -23,19 +23,7 @@ test("runs at most 16 scripts at once", async () => {
   expect(await site.finish("3")).toEqual(["16 state a b c"]);
 });
 
-test("warns once when a change overtakes a slow handler", async () => {
-  const site = new VirtualHub(["slow", "next"]);
-  site.script = (_line, script) => ({ takes: script === "slow" ? 3_000 : 0 });
-  for (const name of "xy") {
-    await site.send(change("leave", name));
-    await site.advance(5_000);
-  }
-  expect(site.log.lines).toEqual([
-    expect.stringMatching(/^WARN handler is slow.*"first && second".*"slow":"slow","next":"next"/),
-  ]);
-});
-
-test("waits 10 s for each run of a backlog, so that a later handler reloads after the join", async () => {
+test("waits for every run of a backlog, so that a later handler reloads after the join", async () => {
   const site = new VirtualHub(["write", "member-join=reload"]);
   site.script = (_line, script) => ({ takes: script === "write" ? 9_000 : 0 });
   await site.send(change("update", "a"), change("leave", "b"), change("join", "x"));
@@ -44,18 +32,19 @@ test("waits 10 s for each run of a backlog, so that a later handler reloads afte
 });
 
 test.for([
-  { roles: { new: "web", other: "db" }, runs: ["add member-join new", "remove member-leave old"] },
-  { roles: { new: "web", other: "web" }, runs: ["remove member-leave old"] },
-  { roles: { new: "db", other: "lb" }, runs: ["remove member-leave old"] },
-])("runs $runs when a web server overtakes a join, with the roles $roles", async (example) => {
-  const site = new VirtualHub(["notify", "member-join=add", "member-leave=remove"]);
+  { roles: { new: "web", other: "db" }, runs: ["all member-join new", "all member-leave old"] },
+  { roles: { new: "web", other: "web" }, runs: ["all member-leave old", "all member-join new"] },
+  { roles: { new: "db", other: "lb" }, runs: ["all member-leave old", "all member-join new"] },
+])("runs $runs when a web server leaves during a slow join, with $roles", async (example) => {
+  const site = new VirtualHub(["member-join=notify", "all"]);
   site.script = (_line, script) => ({ takes: script === "notify" ? 5_000 : 0 });
   site.members = Object.entries(example.roles).map(([name, role], index) =>
     createMember(name, { ip: `10.0.0.${index + 1}`, tags: { role } }),
   );
   const old = createMember("old", { tags: { role: "web" } });
-  await site.send(memberEvent("member-join", site.members[0]), memberEvent("member-leave", old));
-  expect(await site.advance(2_000)).toEqual(example.runs);
+  await site.send(memberEvent("member-join", site.members[0]));
+  const runs = await site.send(memberEvent("member-leave", old));
+  expect([...runs, ...(await site.advance(5_000))]).toEqual(example.runs);
 });
 
 test("warns when a user event stops waiting for background work, and not when that has ended", async () => {
@@ -138,7 +127,7 @@ describe("a join without a pool", () => {
     expect(await site.send(change("leave", "x"), change("join", "a"))).toEqual([
       "notify member-leave x",
     ]);
-    expect(await site.advance(2_000)).toEqual(["all member-leave x"]);
+    expect(await site.finish("notify")).toEqual(["all member-leave x"]);
     expect(await site.finish("all")).toEqual(["all member-join a"]);
   });
 

@@ -1,10 +1,5 @@
 import { describe, expect, test } from "vitest";
-import {
-  change,
-  memberEvent,
-  query,
-  userEvent,
-} from "../../../../support/handlers/handler-events.js";
+import { change, query, userEvent } from "../../../../support/handlers/handler-events.js";
 import {
   atVersion,
   createManualHub,
@@ -14,7 +9,6 @@ import {
   poolServers,
   VirtualHub,
 } from "../../../../support/handlers/virtual-hub.js";
-import { createMember } from "../../../../support/members.js";
 
 const [a, b, c, d] = ["a", "b", "c", "d"].map((name) => poolServer(name));
 
@@ -59,19 +53,6 @@ describe("without a pool", () => {
       "all member-join y",
       "all user 3",
     ]);
-  });
-
-  test("a repeated departure stays behind a join that came before it", async () => {
-    const site = new VirtualHub(["member-join=add", "reload"]);
-    site.script = (_line, script) => ({ takes: script === "add" ? 5_000 : 0 });
-    const database = createMember("db", { tags: { role: "db" } });
-    site.members = [...change("join", "a").members, database];
-    await site.send(
-      change("join", "a"),
-      memberEvent("member-join", database),
-      change("leave", "x"),
-    );
-    expect(await site.advance(5_000)).toEqual(["reload member-join db", "reload member-leave x"]);
   });
 
   test("a handler that gives up does not restart the retries of another group", async () => {
@@ -163,7 +144,8 @@ test("scripts that each take joins, leaves and failures do not form a group", as
     ...["first", "second"].map((script) => `member-join,member-leave,member-failed=${script}`),
   );
   await site.send(change("join", "x"), change("leave", "y"));
-  expect(await site.finish("first")).toEqual(["second member-join x", "first member-leave y"]);
+  expect(await site.finish("first")).toEqual(["second member-join x"]);
+  expect(await site.advance(2_000)).toEqual(["first member-leave y"]);
 });
 
 test("a group's scripts get changes in the order of arrival, not of configuration", async () => {

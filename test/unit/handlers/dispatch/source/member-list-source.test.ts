@@ -48,17 +48,23 @@ describe("a state handler", () => {
   });
 });
 
-test("the last member's departure takes an older join past a slow handler, but not a newer one", async () => {
-  const site = new VirtualHub(["member-join=slow", "next"]);
-  site.script = (_line, script) => ({ takes: script === "slow" ? 5_000 : 0 });
-  site.members = change("join", "a", "b").members;
-  const runs = await site.send(
-    change("join", "a"),
-    change("leave", "x"),
-    change("join", "b"),
-    change("leave", "y"),
-  );
-  expect(runs.slice(0, 2)).toEqual(["slow member-join a b", "next member-join a"]);
-  // The second departure is newer than that join, and takes it along.
-  expect(runs).toContain("next member-join b");
+describe("the last member's departure behind a slow join handler", () => {
+  function createSite() {
+    const site = new VirtualHub(["member-join=slow", "next"]);
+    site.script = (_line, script) => ({ takes: script === "slow" ? 50_000 : 0 });
+    site.members = change("join", "a").members;
+    return site;
+  }
+
+  test("waits for an older join, however long that takes", async () => {
+    const site = createSite();
+    await site.send(change("join", "a"));
+    expect(await site.send(change("leave", "x"))).toEqual([]);
+    expect(await site.advance(50_000)).toEqual(["next member-join a", "next member-leave x"]);
+  });
+
+  test("does not wait for a newer join", async () => {
+    const runs = await createSite().send(change("leave", "x"), change("join", "a"));
+    expect(runs).toEqual(["next member-leave x", "slow member-join a"]);
+  });
 });

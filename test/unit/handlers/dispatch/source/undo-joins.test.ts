@@ -93,7 +93,7 @@ test("does not mix an undo with a real departure, whose failure is retried", asy
   ]);
 });
 
-test("does not repeat an undo that has overtaken the undo of an earlier handler", async () => {
+test("does not repeat an undo that has passed the undo of an earlier handler", async () => {
   const site = await createPool(["slow", "next"], [a]);
   site.fail(/join/);
   await site.deliver([a, b]);

@@ -1,0 +1,39 @@
+import { type Instant, type Millis, seconds } from "../../../base/units.js";
+import { blocked, type DispatchContext } from "../context.js";
+import type { ChangeOrder } from "./change-order.js";
+
+/** How long a run may take before it is reported for holding up a later handler. */
+const slowRunTime: Millis = seconds(2);
+
+/** Warns once of each script that holds up later handlers. It does so during the run, which may hang. */
+export class SlowHandlerWarning {
+  readonly #ctx: DispatchContext;
+  readonly #order: ChangeOrder;
+  /** Bounded by the number of scripts that have been configured. */
+  readonly #reported = new Set<string>();
+
+  constructor(ctx: DispatchContext, order: ChangeOrder) {
+    this.#ctx = ctx;
+    this.#order = order;
+  }
+
+  /** Checks the active runs, and returns when the next of them becomes slow. */
+  check(): Instant {
+    const { log, now, runs } = this.#ctx;
+    let nextCheck = blocked;
+    for (const run of runs) {
+      const { script } = run.handler;
+      const slowAt = run.startedAt + slowRunTime;
+      if (slowAt > now()) nextCheck = Math.min(nextCheck, slowAt);
+      if (slowAt > now() || this.#reported.has(script)) continue;
+      const waiting = this.#order.findHeldUpBy(run);
+      if (waiting === undefined) continue;
+      this.#reported.add(script);
+      log.warn(
+        { slow: script, next: waiting.handler.script },
+        "handler is slow, and holds up the handlers that are listed after it; list it last, unless they depend on it",
+      );
+    }
+    return nextCheck;
+  }
+}
