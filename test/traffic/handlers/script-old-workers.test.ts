@@ -202,7 +202,7 @@ describe.skipIf(missingPrograms("nginx", "ss").length > 0)(
   "an old nginx worker's request to another port of a removed server",
   () => {
     test.for([
-      { host: "is alone at its address", neighbours: [], drains: [{ inUse: 1 }] },
+      { host: "is alone at its address", neighbours: [], drains: [{ port: 9090 }] },
       { host: "shares its address with a listed one", neighbours: [8080], drains: [] },
     ])("leaves the drains $drains if the server $host", async ({ drains, neighbours }) => {
       const { clock, connectClient, reload, requests, server, workers } = await startProxy("nginx");
@@ -221,6 +221,23 @@ describe.skipIf(missingPrograms("nginx", "ss").length > 0)(
         return (await workers.observe()).servers;
       };
       await expect.poll(observeLater).toMatchObject(drains);
+    });
+
+    test("only causes a warning at the deadline, because another service may own that port", async () => {
+      const { clock, connectClient, reload, requests, server, workers } = await startProxy("nginx");
+      await connectClient("GET / HTTP/1.1\r\nHost: test\r\n\r\n");
+      await eventually("the request arrives", () => requests.length === 1);
+      const [start, removed] = [workers.startChange(), { ...server, port: 9090 }];
+      await reload();
+      workers.recordChange([removed], [], start);
+      await eventually("the old worker is found", async () => {
+        clock.now += 50;
+        return (await workers.observe()).oldWorkers === 1;
+      });
+      expect(await workers.closeConnections(removed, false)).toEqual({
+        closed: 0,
+        warning: expect.stringContaining(`is still connected to ${server.ip}:8080`),
+      });
     });
   },
 );

@@ -29,19 +29,27 @@ async function startBackend(node: string) {
 }
 
 /** Starts an nginx with one worker, so that all connections are in the same process. */
-async function startNginx(pool: Readonly<Record<string, unknown>> = {}, listenSuffix = "") {
+async function startNginx(
+  pool: Readonly<Record<string, unknown>> = {},
+  listenSuffix = "",
+  template?: string,
+) {
   const [web1, other] = [await startBackend("web1"), await startBackend("other")];
   const location = `location /other { proxy_pass http://${ip}:${other.server.port}; }`;
   const harness = await NginxDriverHarness.start({
     ip,
     generation: false,
-    overrides: { pools: [{ name: "web", members: "role=web", ...pool }] },
+    overrides: { pools: [{ name: "web", members: "role=web", ...pool }], template },
     renderConfig: (layout) =>
       recommendedNginxConfig(layout)
         .replace("worker_processes 2", "worker_processes 1")
         .replace(/listen [^;]+/, `$&${listenSuffix}`)
         .replace("location / {", `${location}\nlocation / {`),
   });
+  if (template !== undefined) {
+    const block = /# gossipd begin web.*# gossipd end web/s;
+    writeFileSync(template, harness.configText.replace(block, '{% servers "web" %}'));
+  }
   await harness.apply([web1.server]);
   /** Starts a POST request with a body of one byte, and sends `body`. */
   const send = (path: string, body = "x") => {
@@ -123,6 +131,38 @@ describe.skipIf(missingPrograms("nginx", "ss").length > 0)("draining an nginx se
     for (const response of web1.requests) response.end();
     await timeUntil("the server is gone", async () => (await listServers()).length === 0);
     expect((await harness.proxy.observe()).oldWorkers).toBe(1);
+  });
+
+  describe("with a template and a request to another port of the server's address", () => {
+    async function startRequest(pool = {}) {
+      const started = await startNginx(pool, "", join(tempDir(), "nginx.liquid"));
+      const client = started.send("/other");
+      await started.waitForRequests(started.other, 1);
+      return { ...started, client };
+    }
+
+    test("waits until the deadline, and then warns and lets it finish", async () => {
+      const { client, close, harness, other } = await startRequest();
+      expect((await harness.apply([])).servers).toMatchObject([
+        { node: "web1", state: "drain", inUse: 0, hasUncountedConnections: true },
+      ]);
+      expect(await close()).toEqual({
+        closed: 0,
+        warning: expect.stringContaining(`is still connected to ${ip}:${other.server.port}`),
+      });
+      other.requests[0]?.end();
+      expect(String(await once(client, "data"))).toContain("200 OK");
+    });
+
+    test("does not wait if a listed server shares the address", async () => {
+      const { harness, other } = await startRequest();
+      expect((await harness.apply([other.server])).servers).toMatchObject([{ node: "other" }]);
+    });
+
+    test("does not wait in an exclusive pool", async () => {
+      const { harness } = await startRequest({ exclusive: true });
+      expect((await harness.apply([])).servers).toEqual([]);
+    });
   });
 
   test("waits for an upload until the deadline, and then warns and lets it finish", async () => {

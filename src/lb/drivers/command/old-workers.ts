@@ -22,7 +22,7 @@ import {
   type WorkerServer,
 } from "../shared/old-worker.js";
 import { addUsage, type ServerUsage } from "../shared/old-worker-tracker.js";
-import { selectCountedServers } from "../shared/removed-servers.js";
+import { mayUseOtherPorts, selectCountedServers } from "../shared/removed-servers.js";
 import { openSocketWorkers } from "../shared/socket-workers.js";
 import {
   createProxyFilter,
@@ -127,8 +127,8 @@ export class GenericOldWorkers {
   readonly #visibility: ProxyVisibility;
   readonly #connectedProcesses = openConnectedProcesses();
   #removed = new Map<MonitoredServer, Removal>();
-  /** The IP addresses that removed servers share with listed ones. */
-  #sharedIps: ReadonlySet<string> = new Set();
+  /** The listed servers that share an IP address with a removed one. */
+  #neighbours: readonly LiveServer[] = [];
   #latest: Change | undefined;
   /** The old workers of all changes, by ID. Pruned when they exit. */
   readonly #running = new Map<string, Process>();
@@ -194,7 +194,7 @@ export class GenericOldWorkers {
     const candidates = [...before, ...this.servers];
     const ips = new Set(candidates.map(({ ip }) => ip));
     const neighbours = after.filter(({ ip }) => ips.has(ip));
-    this.#sharedIps = new Set(neighbours.map(({ ip }) => ip));
+    this.#neighbours = neighbours;
     const served = new Set(neighbours.map(getPoolAddressKey));
     const removed = candidates.filter((it) => !served.has(getPoolAddressKey(it)));
     const counted = selectCountedServers(removed, neighbours, this.#config).slice(
@@ -354,8 +354,7 @@ export class GenericOldWorkers {
           // Only nginx is known to close its idle connections to servers, which look like requests.
           isMultiplexed: () => isPortUnknown || process.name !== "nginx",
           isPersistent: () => false,
-          // A script can give the proxy more ports of a server than the one in its tag.
-          usesAnyPort: (ip) => this.#proxy.kind === "handlers" && !this.#sharedIps.has(ip),
+          mayUseOtherPorts: (server) => mayUseOtherPorts(this.#config, server, this.#neighbours),
           canCloseClients: process.name === "haproxy",
         },
         isServing: async () => false,

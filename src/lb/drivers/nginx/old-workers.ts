@@ -3,7 +3,11 @@ import type { DesiredState } from "../../model/desired-state.js";
 import type { LiveServer } from "../../model/live-state.js";
 import { idleTimeouts, poolDeadline } from "../shared/old-worker.js";
 import { describeMissingPools, OldWorkerTracker } from "../shared/old-worker-tracker.js";
-import { createMemberAssigner, selectCountedServers } from "../shared/removed-servers.js";
+import {
+  createMemberAssigner,
+  mayUseOtherPorts,
+  selectCountedServers,
+} from "../shared/removed-servers.js";
 import { type ClientRules, openSocketWorkers } from "../shared/socket-workers.js";
 import type { Directive } from "./config-parser.js";
 import type { NginxConfigReader } from "./config-reader.js";
@@ -45,12 +49,19 @@ export class NginxOldWorkers {
       isActiveWorker(worker) ? this.#getTree() : this.#trees.get(worker.id);
     this.#trees = new Map(workers.map((worker) => [worker.id, getTree(worker)]));
     const isOld = ({ id }: NginxWorker) => previous.some((config) => config.workers.includes(id));
+    const listServers = ({ id }: NginxWorker): readonly LiveServer[] => [
+      ...served,
+      ...previous.flatMap((config) => (config.workers.includes(id) ? config.servers : [])),
+    ];
     const opened = openSocketWorkers(
       workers.filter(isOld).map((worker) => ({
         id: worker.id,
         label: `old nginx worker ${worker.pid}`,
         process: worker,
-        rules: this.#getClientRules(worker),
+        rules: {
+          ...this.#getClientRules(worker),
+          mayUseOtherPorts: (server) => mayUseOtherPorts(this.#config, server, listServers(worker)),
+        },
         isServing: async () => !(await isShuttingDown(worker.pid)),
       })),
     );

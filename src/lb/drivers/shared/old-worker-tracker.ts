@@ -25,7 +25,7 @@ export interface ServerUsage {
   readonly server: WorkerServer;
   readonly workerIds: string[];
   readonly connections: Set<string>;
-  /** Whether a worker may still start a request to the server. */
+  /** Whether a worker may still start a request to the server, or have one on another port. */
   canSend: boolean;
   /** Whether a worker could not be inspected. */
   isUnknown: boolean;
@@ -174,7 +174,8 @@ export function addUsage(
   let isUsed = false;
   for (const server of servers) {
     const connections = activity?.listConnections(server) ?? [];
-    const canSend = !server.isInMaintenance && reachable.has(server.pool);
+    const usesOtherPort = activity?.findOtherPort?.(server) !== undefined;
+    const canSend = usesOtherPort || (!server.isInMaintenance && reachable.has(server.pool));
     if (activity !== undefined && connections.length === 0 && !canSend) continue;
     const total: ServerUsage = usage.get(getPoolAddressKey(server)) ?? {
       server,

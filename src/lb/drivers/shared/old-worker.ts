@@ -34,6 +34,11 @@ export interface WorkerServer extends Pick<LiveServer, "pool" | "name" | "ip" | 
 export interface WorkerActivity {
   /** Returns an ID for each connection to the server. Workers that share one give it the same ID. */
   listConnections(server: WorkerServer): readonly string[];
+  /**
+   * Returns another port of the server's IP address that the worker is connected to, if the server may
+   * own it. So may an unrelated service, so the connection is only a possible request and is never closed.
+   */
+  findOtherPort?(server: WorkerServer): number | undefined;
   /** Whether the worker has a client that can still send it a request for the pool. */
   mayAccept(pool: string): boolean;
   /** Like {@link mayAccept}, but also true if the worker may already hold such a request. */
@@ -208,9 +213,11 @@ async function mayStop(target: Remainder, scope: CloseScope): Promise<boolean> {
   );
 }
 
-/** Whether the worker can start a request to the server that `scope` does not tolerate. */
+/** Whether the worker may have or start a request to the server that `scope` does not tolerate. */
 function canReach(activity: WorkerActivity, server: WorkerServer, scope: CloseScope): boolean {
-  return scope !== "connections" && !server.isInMaintenance && activity.mayRoute(server.pool);
+  if (scope === "connections") return false;
+  if (activity.findOtherPort?.(server) !== undefined) return true;
+  return !server.isInMaintenance && activity.mayRoute(server.pool);
 }
 
 function holdsRequest({ server, activity, connections }: Remainder): boolean {
@@ -239,6 +246,9 @@ function describe(
   if (activity === undefined) return `cannot list the connections of ${label}`;
   const address = server.isPortUnknown ? server.ip : formatHostPort(server.ip, server.port);
   if (connections.length > 0) return `${label} is still connected to ${address}`;
+  const otherPort = activity.findOtherPort?.(server);
+  if (otherPort !== undefined)
+    return `${label} is still connected to ${formatHostPort(server.ip, otherPort)}, which may belong to the server`;
   return activity.hasQueuedRequest(server.pool)
     ? `${label} has queued requests that it can send to ${address}`
     : `${label} has clients that can still send requests to ${address}`;

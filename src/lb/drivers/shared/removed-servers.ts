@@ -2,7 +2,7 @@ import type { BalancerConfig } from "../../config/config.js";
 import { findPoolConfig } from "../../config/service-pools.js";
 import type { DesiredState } from "../../model/desired-state.js";
 import { getAddressKey, getPoolAddressKey, type LiveServer } from "../../model/live-state.js";
-import type { CloseScope } from "./old-worker.js";
+import type { CloseScope, WorkerServer } from "./old-worker.js";
 
 /**
  * Selects the servers of an earlier config whose connections must be counted, for proxies whose
@@ -30,6 +30,20 @@ export function selectCountedServers<Server extends LiveServer>(
     counted.push(server);
   }
   return counted;
+}
+
+/**
+ * Whether the proxy may reach a removed server at other ports of its IP address, because a script or a
+ * template writes the configuration. Those ports are left to any `listed` server at the same address.
+ * A former primary is exempt, because fencing it would cut the connections of unrelated services.
+ */
+export function mayUseOtherPorts(
+  config: BalancerConfig,
+  { ip, pool, port }: WorkerServer,
+  listed: readonly LiveServer[],
+): boolean {
+  if (config.proxy.kind !== "handlers" && config.template === undefined) return false;
+  return !isExclusivePool(config, pool) && !listed.some((it) => it.ip === ip && it.port !== port);
 }
 
 export function isExclusivePool(config: BalancerConfig, pool: string): boolean {

@@ -24,8 +24,8 @@ export interface ClientRules {
   isPersistent(pool: string, client: TcpConnection): boolean;
   /** Whether the pool has clients that do not use TCP, and that therefore cannot be seen. */
   hasHiddenClients?(pool: string): boolean;
-  /** Whether a connection to any port of `ip` may be a request to the server that was removed there. */
-  usesAnyPort?(ip: string): boolean;
+  /** Whether a connection to another port of a removed server's IP address may be a request to it. */
+  mayUseOtherPorts?(server: WorkerServer): boolean;
   /** Whether a client without a connection to a server can be closed without losing a response. */
   readonly canCloseClients: boolean;
 }
@@ -97,12 +97,14 @@ export function deriveActivity(
     isOpaque ||
     rules.hasHiddenClients?.(pool) === true ||
     clients.some((client) => rules.isMultiplexed(pool, client));
-  const listRequests = (server: WorkerServer): readonly TcpConnection[] =>
-    rules.usesAnyPort?.(server.ip)
-      ? outgoing.filter(({ remote }) => remote.ip === server.ip)
-      : filterConnectionsTo(outgoing, server);
   return {
-    listConnections: (server) => listRequests(server).map(({ inode }) => inode),
+    listConnections: (server) => filterConnectionsTo(outgoing, server).map(({ inode }) => inode),
+    findOtherPort(server) {
+      const other = outgoing.find(
+        ({ remote }) => remote.ip === server.ip && remote.port !== server.port,
+      );
+      return other && rules.mayUseOtherPorts?.(server) ? other.remote.port : undefined;
+    },
     mayAccept,
     mayRoute: (pool) => mayAccept(pool) || mayHideRequest(pool),
     hasQueuedRequest: () => false,
