@@ -1,4 +1,5 @@
 import { catchOperatorError, OperatorError } from "../base/errors.js";
+import { readRegularTextFile } from "../system/files/read-text.js";
 import { findManagedBlocks } from "./blocks/marker.js";
 import { findNamedBlocks, requireNamedBlocks } from "./blocks/service-markers.js";
 import type { BalancerConfig } from "./config/config.js";
@@ -14,7 +15,11 @@ import { routesBlock, servicesBlock } from "./model/block-names.js";
 export function findProxyFileProblem(balancer: BalancerConfig): string | undefined {
   const { file, name, template } = balancer;
   const [key, path] = template === undefined ? ["config", file] : ["template", template];
-  const text = tryReadProxyFile(path);
+  // A template must be UTF-8, whereas the proxy's own file may contain any bytes.
+  const text =
+    template === undefined
+      ? tryReadProxyFile(path)
+      : catchOperatorError(() => readRegularTextFile(path));
   if (typeof text !== "string")
     return `balancer ${name}: cannot read ${path}: ${text.message}; check the file and the balancer's "${key}" key`;
   const error =

@@ -16,7 +16,7 @@ import {
 import { isObject } from "../../base/json/json-object.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import { formatTruncatedList } from "../../base/text/format-text.js";
-import { readTextFile, rejectSpecialFile } from "../../system/files/read-text.js";
+import { readRegularTextFile } from "../../system/files/read-text.js";
 import { isWorldWritable } from "../../system/processes/trust.js";
 import { toAbsolutePath } from "../../system/working-directory.js";
 import type { DesiredPool, DesiredServer, DesiredState } from "../model/desired-state.js";
@@ -114,10 +114,9 @@ function refersToServices(engine: Liquid, files: ReadonlyMap<string, string>): b
 }
 
 function readTemplate(path: string): string {
-  const text = withErrorPrefix(`cannot read template ${path}`, () => {
-    rejectSpecialFile(path);
-    return readTextFile(path, parseLimit);
-  });
+  const text = withErrorPrefix(`cannot read template ${path}`, () =>
+    readRegularTextFile(path, parseLimit),
+  );
   const stats = statSync(path, { throwIfNoEntry: false });
   if (stats !== undefined && isWorldWritable(stats))
     throw new OperatorError(`template ${path} is world-writable; fix it with chmod o-w`);

@@ -18,8 +18,8 @@ const markerLikePattern =
 const maxMarkerLength = 200;
 
 /**
- * Reads a proxy's configuration file or template. Returns an `OperatorError` with the reason if it
- * is missing, unreadable or too large.
+ * Reads a proxy's configuration file. Returns an `OperatorError` with the reason if it is
+ * missing, unreadable or too large.
  */
 export function tryReadProxyFile(path: string): string | OperatorError {
   return catchOperatorError(() => readRegularFile(path));

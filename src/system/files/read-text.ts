@@ -114,8 +114,14 @@ export function readRegularFile(path: string, maxBytes = maxProxyConfigBytes): s
   return new TextDecoder().decode(readFileBytes(path, maxBytes));
 }
 
+/** Like {@link readTextFile}, for an input file that is read repeatedly and so cannot be a pipe. */
+export function readRegularTextFile(path: string, maxBytes = defaultMaxBytes): string {
+  rejectSpecialFile(path);
+  return readTextFile(path, maxBytes);
+}
+
 /** Throws {@link OperatorError} for a FIFO or a device, because reading one could block. */
-export function rejectSpecialFile(path: string): void {
+function rejectSpecialFile(path: string): void {
   if (getPathKind(path) === "other") throw new OperatorError("not a regular file");
 }
 

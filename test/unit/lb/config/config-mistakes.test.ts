@@ -1,4 +1,4 @@
-import { readFileSync, truncateSync } from "node:fs";
+import { readFileSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { decodeLbConfig } from "../../../../src/lb/config/config-file.js";
@@ -72,6 +72,12 @@ test.for([
   [{}, "", "has no managed block for web"],
 ] as const)("reports the unusable file of the balancer %j", ([keys, text, expected]) => {
   expect(findProxyFileProblem(decode(keys, {}, text).balancer)).toContain(expected);
+});
+
+test.for(["utf16le", "latin1"] as const)("reports a template that was saved as %s", (encoding) => {
+  const { balancer, directory } = decode({ template: "proxy.liquid" });
+  writeFileSync(join(directory, "proxy.liquid"), "# caf\u00e9\n", encoding);
+  expect(findProxyFileProblem(balancer)).toMatch(/proxy.liquid: .*save it as UTF-8/);
 });
 
 test("reports a proxy file once it exceeds the size limit", () => {
