@@ -2,12 +2,13 @@ import { formatIp } from "../../../base/cluster/address.js";
 import { isIpInRanges, isPublicIp, parseIpRange } from "../../../base/cluster/ip-ranges.js";
 import { OperatorError, withErrorPrefix } from "../../../base/errors.js";
 import type { Bytes } from "../../../base/units.js";
-import type { Settings } from "../../config/settings.js";
 
-export type TrustSettings = Pick<
-  Settings,
-  "encryptKey" | "encryptVerifyIncoming" | "keyringFile" | "trustedNetworks"
->;
+export interface TrustSettings {
+  readonly encryptKey: string;
+  readonly encryptVerifyIncoming: boolean;
+  readonly keyringFile: string;
+  readonly trustedNetworks: readonly string[];
+}
 
 export type IpMatcher = (ip: Bytes) => boolean;
 

@@ -8,12 +8,19 @@
 // and a script that launches a replacement need not.
 
 import { getProgramName } from "../../../base/text/shell-words.js";
+import type { Instant } from "../../../base/units.js";
 import type { Change } from "../change.js";
-import type { DispatchContext } from "../context.js";
 import { type Arrival, type ChangeDelivery, type Delivery, isChange } from "../delivery.js";
 import { type Handler, isStateHandler } from "../handler.js";
 import type { HandlerSet } from "../handler-set.js";
+import type { Backlog } from "./backlog.js";
 import type { ChangeQueue } from "./change-queue.js";
+
+interface RepeatContext {
+  readonly backlog: Backlog;
+  readonly handlers: HandlerSet;
+  readonly now: () => Instant;
+}
 
 /**
  * Records that a starting delivery passes the earlier handlers that have not finished its change.
@@ -33,7 +40,7 @@ export function recordPasses(queue: ChangeQueue, starting: ChangeDelivery): bool
 }
 
 /** For each of `deliveries` that has finished, gives the handlers that have passed it the change again. */
-export function queueRepeats(ctx: DispatchContext, deliveries: readonly Delivery[]): void {
+export function queueRepeats(ctx: RepeatContext, deliveries: readonly Delivery[]): void {
   for (const finished of deliveries.filter(isChange)) {
     // The change that has superseded another runs the later handlers anyway.
     if (finished.state !== "finished" || finished.standing === "superseded") continue;
@@ -79,7 +86,7 @@ function isRepeatable({ handler, purpose }: ChangeDelivery): boolean {
 }
 
 /** `early` is the delivery that ran before `finished` had finished. */
-function queueRepeat(ctx: DispatchContext, early: ChangeDelivery, finished: ChangeDelivery): void {
+function queueRepeat(ctx: RepeatContext, early: ChangeDelivery, finished: ChangeDelivery): void {
   const { backlog, handlers, now } = ctx;
   const { eventId, firstEventId, key, type } = finished;
   const { scriptId } = early.handler;
