@@ -44,8 +44,10 @@ const allowedBlockingWrites = {
   ],
   // The source of a child process.
   "lb/drivers/shared/run-program.ts": ["console.error"],
+  // A file in /proc.
+  "supervise/oom-score.ts": ["writeFileSync"],
   // Pipes.
-  "system/subprocess/anonymous-pipes.ts": ["fchmodSync"],
+  "system/subprocess/anonymous-pipes.ts": ["writeSync", "fchmodSync"],
   "system/subprocess/subprocess.ts": ["writeSync"],
 };
 
