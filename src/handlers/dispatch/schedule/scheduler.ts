@@ -24,7 +24,7 @@ import {
   type RetryBatch,
 } from "../delivery.js";
 import type { HandlerGroup } from "../handler.js";
-import { queueRepeats, recordPasses } from "../queue/repeats.js";
+import { queueRepeats, recordPasses } from "../repeats.js";
 import type { CompletedRun, Runner } from "../script-runner.js";
 import { ChangeOrder } from "./change-order.js";
 import { MessageOrder } from "./message-order.js";

@@ -29,7 +29,7 @@ import {
 } from "../delivery.js";
 import { type Handler, type HandlerGroup, isStateHandler } from "../handler.js";
 import { type AnyHandlerSpec, isStateHandlerSpec } from "../handler-spec.js";
-import { mayReloadProxy } from "../queue/repeats.js";
+import { mayReloadProxy } from "../repeats.js";
 import { mayStartWithUndo } from "../schedule/change-order.js";
 import { retryNow } from "../schedule/retries.js";
 import type { CompletedRun } from "../script-runner.js";

@@ -7,20 +7,13 @@
 // did may have appended a line. That test does not suit departures: a reload over `ssh` reads its input,
 // and a script that launches a replacement need not.
 
-import { getProgramName } from "../../../base/text/shell-words.js";
-import type { Instant } from "../../../base/units.js";
-import type { Change } from "../change.js";
-import { type Arrival, type ChangeDelivery, type Delivery, isChange } from "../delivery.js";
-import { type Handler, isStateHandler } from "../handler.js";
-import type { HandlerSet } from "../handler-set.js";
-import type { Backlog } from "./backlog.js";
-import type { ChangeQueue } from "./change-queue.js";
-
-interface RepeatContext {
-  readonly backlog: Backlog;
-  readonly handlers: HandlerSet;
-  readonly now: () => Instant;
-}
+import { getProgramName } from "../../base/text/shell-words.js";
+import type { Change } from "./change.js";
+import type { DispatchContext } from "./context.js";
+import { type Arrival, type ChangeDelivery, type Delivery, isChange } from "./delivery.js";
+import { type Handler, isStateHandler } from "./handler.js";
+import type { HandlerSet } from "./handler-set.js";
+import type { ChangeQueue } from "./queue/change-queue.js";
 
 /**
  * Records that a starting delivery passes the earlier handlers that have not finished its change.
@@ -40,7 +33,7 @@ export function recordPasses(queue: ChangeQueue, starting: ChangeDelivery): bool
 }
 
 /** For each of `deliveries` that has finished, gives the handlers that have passed it the change again. */
-export function queueRepeats(ctx: RepeatContext, deliveries: readonly Delivery[]): void {
+export function queueRepeats(ctx: DispatchContext, deliveries: readonly Delivery[]): void {
   for (const finished of deliveries.filter(isChange)) {
     // The change that has superseded another runs the later handlers anyway.
     if (finished.state !== "finished" || finished.standing === "superseded") continue;
@@ -86,7 +79,7 @@ function isRepeatable({ handler, purpose }: ChangeDelivery): boolean {
 }
 
 /** `early` is the delivery that ran before `finished` had finished. */
-function queueRepeat(ctx: RepeatContext, early: ChangeDelivery, finished: ChangeDelivery): void {
+function queueRepeat(ctx: DispatchContext, early: ChangeDelivery, finished: ChangeDelivery): void {
   const { backlog, handlers, now } = ctx;
   const { eventId, firstEventId, key, type } = finished;
   const { scriptId } = early.handler;

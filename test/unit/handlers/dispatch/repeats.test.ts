@@ -1,12 +1,12 @@
 import { describe, expect, test } from "vitest";
-import { change, memberEvent } from "../../../../support/handlers/handler-events.js";
+import { change, memberEvent } from "../../../support/handlers/handler-events.js";
 import {
   createManualHub,
   createPool,
   poolServer,
   VirtualHub,
-} from "../../../../support/handlers/virtual-hub.js";
-import { createMember } from "../../../../support/members.js";
+} from "../../../support/handlers/virtual-hub.js";
+import { createMember } from "../../../support/members.js";
 
 const [a, b, c] = [poolServer("a"), poolServer("b"), poolServer("c")];
 
