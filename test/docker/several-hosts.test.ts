@@ -12,7 +12,7 @@ import { SshHosts } from "./several-hosts/ssh-hosts.js";
 import { buildTimeout, run } from "./support/engine.js";
 
 const canRun =
-  missingPrograms("dockerd", "slirp4netns", "ssh", "dropbear").length === 0 &&
+  missingPrograms("dockerd", "slirp4netns", "ssh", "sshd").length === 0 &&
   missingNamespaces() === undefined;
 
 const forever = "86400";

@@ -10,17 +10,22 @@ nsenter --net=/proc/self/fd/8 ip link set eth0 netns $$
 ip addr add "$address/24" dev eth0
 ip link set eth0 up
 
-{ cat /etc/passwd && echo "deploy:x:4242:4242::$home:/bin/sh"; } >/run/passwd
+# sshd needs its own user, and Debian's build also needs a directory in /run.
+{ cat /etc/passwd && echo "deploy:*:4242:4242::$home:/bin/sh" && echo "sshd:*:4241:65534::/:/bin/false"; } >/run/passwd
 mount --bind /run/passwd /etc/passwd
+mkdir /run/sshd
 chown -R 4242 "$home"
 chgrp 4242 /run/docker.sock
 
-# The engine's programs need not be in the default PATH.
-cat >/run/login <<END
-#!/bin/sh
-PATH=$PATH
-eval "\$SSH_ORIGINAL_COMMAND"
+ssh-keygen -q -t ed25519 -N '' -f /run/host-key
+# The engine's programs need not be in the default PATH, and the home directory is below a world-writable one.
+cat >/run/sshd_config <<END
+ListenAddress $address
+HostKey /run/host-key
+PidFile none
+AllowUsers deploy
+AuthenticationMethods publickey
+SetEnv PATH=$PATH
+StrictModes no
 END
-chmod 755 /run/login
-dropbearkey -t ed25519 -f /run/host-key >/dev/null
-exec dropbear -F -E -s -W 4194304 -r /run/host-key -c /run/login -p "$address:22"
+exec "$(command -v sshd)" -D -e -f /run/sshd_config

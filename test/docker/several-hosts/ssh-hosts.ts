@@ -76,6 +76,6 @@ export class SshHosts {
       ...[join(import.meta.dirname, "host.sh"), ip, home],
     ]);
     this.#engines.push(engine);
-    await engine.waitFor("serves SSH", () => engine.stderr.includes("Not backgrounding"), 180_000);
+    await engine.waitFor("serves SSH", () => engine.stderr.includes("Server listening"), 180_000);
   }
 }
