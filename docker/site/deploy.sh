@@ -1,8 +1,10 @@
 #!/bin/sh
 # Deploys the application in web/ without losing a request. The log of each removed container is kept in logs/.
 #
-# Usage: [START_TIMEOUT=SECONDS] [WATCH_TIME=SECONDS] [SERVICE=balancer] ./deploy.sh
+# Usage: [START_TIMEOUT=SECONDS] [WATCH_TIME=SECONDS] [SERVICE=balancer] ./deploy.sh [rollback]
 #
+#   rollback       Deploys the image that served before the current one, with the current settings. It builds
+#                  nothing and runs no job. After a deploy that stopped half-way, it undoes that deploy.
 #   START_TIMEOUT  How long a new container may take to serve (default 60).
 #   WATCH_TIME     How long it must then keep serving (default 15; 0 skips the watch).
 #   SERVICE        On several hosts, "balancer" deploys the balancers instead of the application.
@@ -23,12 +25,15 @@ exec </dev/null
 trap 'echo "deploy.sh: cannot load deploy/; copy that directory together with this script" >&2; exit 1' EXIT
 . ./deploy/common.sh
 . ./deploy/config.sh
+. ./deploy/refusals.sh
 . ./deploy/locks.sh
 . ./deploy/containers.sh
 . ./deploy/members.sh
 . ./deploy/stop-report.sh
 . ./deploy/readiness.sh
 . ./deploy/images.sh
+. ./deploy/history.sh
+. ./deploy/rollback.sh
 . ./deploy/jobs.sh
 . ./deploy/one-host.sh
 . ./deploy/inventory.sh
@@ -43,11 +48,20 @@ deploy_to_this_host() {
   read_replicas
   find_balancer
   keep_images
+  record_deployed_image
+  if is_rollback; then
+    choose_rollback_image
+    check_image_name
+  fi
   retire_stopped_containers
 
   phase=building
-  build_images
-  run_jobs
+  if is_rollback; then
+    restore_on_this_host
+  else
+    build_images
+    run_jobs
+  fi
 
   start_new_containers
   await_new_containers
@@ -59,6 +73,7 @@ deploy_to_this_host() {
   echo "Draining and stopping the old containers"
   stop_containers "$old"
   retire_containers "$old"
+  record_newest_container || warn "cannot record the image for a rollback"
 
   phase=verifying
   report_deploy
@@ -69,17 +84,29 @@ deploy_to_this_host() {
 deploy_to_several_hosts() {
   trap finish_on_several_hosts EXIT
   check_service
+  refuse_inline_files
+  read_host_settings
   check_hosts
   lock_site
+  record_deployed_image
 
-  keep_built_images
-  build_images
-  check_architectures
-  name_release
+  if is_rollback; then
+    choose_rollback_image
+    name_release "$rollback_image"
+  else
+    keep_built_images
+    build_images
+    check_architectures
+    name_built_release
+  fi
   plan_rollout
 
   phase=deploying
-  run_jobs_on_first_host
+  if is_rollback; then
+    restore_on_several_hosts
+  else
+    run_jobs_on_first_host
+  fi
   for host in $pending_hosts; do
     check_finished_hosts
     copy_release
@@ -90,6 +117,7 @@ deploy_to_several_hosts() {
   done
 
   phase=verifying
+  record_rollout
   report_rollout
   phase=finished
 }
@@ -97,6 +125,7 @@ deploy_to_several_hosts() {
 read_options "$@"
 read_config
 read_inventory
+refuse_hooks
 lock_directory
 trap 'abort interrupted' INT TERM HUP PIPE
 if [ -z "$web_hosts" ]; then

@@ -147,6 +147,13 @@ describe("the jobs that web waits for", options, () => {
     expect(await site.project.container("database")).toBe(database);
   });
 
+  test("run in a shell that exits after any failure under command, as bash 3.2 does", async (context) => {
+    const site = await Site.start(context, { release: "1", prepare: addJobs });
+    const script = 'command() { builtin command "$@" || exit; }; WATCH_TIME=0; . ./deploy.sh';
+    const output = await run("bash", ["-c", script, "./deploy.sh"], site.project.shellOptions);
+    expect(output).toMatch(/Running the job migrate.*Deployed\./s);
+  });
+
   test("stop the deploy if they fail or are interrupted, and get their images back", async (context) => {
     const site = await Site.start(context, { release: "1", prepare: addJobs });
     const old = await site.project.containers("web");
@@ -184,7 +191,10 @@ describe("a deploy", options, () => {
       utimesSync(site.path(`logs/${name}`), time, time);
       return site.path(`logs/${name}`);
     };
-    const expired = addLog("20000101-000000-0123456789ab.log", 32);
+    const expired = [
+      addLog("20000101-000000-0123456789ab.log", 32),
+      addLog("20000101-000000-10.0.0.11-0123456789ab.log", 32),
+    ];
     const kept = [
       addLog("20000102-000000-0123456789ab.log", 29),
       addLog("20000101-000000-incident-one.log", 400),
@@ -201,7 +211,7 @@ describe("a deploy", options, () => {
       docker("images", "--quiet", "-f", "dangling=true", "-f", `label=${label}=${project}`);
     expect(await listUnnamed(site.project.name)).toBe("");
     expect(await listUnnamed("other")).not.toBe("");
-    expect([expired, ...kept].filter((file) => existsSync(file))).toEqual(kept);
+    expect([...expired, ...kept].filter((file) => existsSync(file))).toEqual(kept);
   });
 
   test("is refused with invalid options, or with a Compose that prints no project name", async (context) => {

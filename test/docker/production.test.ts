@@ -1,9 +1,10 @@
 // Runs a copy of docker/site as the production checklist says, and deploys with its script.
+import { statSync } from "node:fs";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { signalGroup } from "../../src/system/processes/process-group.js";
 import { defaultWaitTimeout, timeUntil } from "../support/harness/waiting.js";
 import { startLoad } from "../traffic/harness/start-load.js";
-import { Site, siteAddress } from "./production/site.js";
+import { Site, siteAddress, siteDirectory } from "./production/site.js";
 import { SiteTraffic } from "./production/traffic.js";
 import { buildTimeout, docker, run } from "./support/engine.js";
 
@@ -28,11 +29,12 @@ describe("a clean deploy", options, () => {
     expect(output.match(/Clean stop/g)).toHaveLength(2);
     for (const log of old.map((id) => site.readKeptLog(id))) {
       // The readiness check must use the path that stores no session.
-      expect(log).toContain("first request: /health\n");
+      expect(log).toMatch(/^\d{4}-\d\d-\d\dT[\d:.]+Z first request: \/health$/m);
       expect(log).toMatch(/waiting for load balancers.*export finished.*finished draining/s);
       expect(log).toMatch(/(shutdown finished.*){2}clean=true.*requesting graceful leave/s);
       expect(log).not.toContain("refused remote control");
     }
+    for (const id of old) expect(statSync(site.findKeptLog(id)).mode & 0o777).toBe(0o600);
     const current = await expectReplaced(site, old);
     const balancerLog = await readLog(await site.project.container("balancer"));
     expect(balancerLog).not.toMatch(/refused remote control|without seeing the proxy/);
@@ -50,6 +52,15 @@ describe("a clean deploy", options, () => {
     const { output, status } = await site.deploy();
     expect(status, output).toBe(0);
     expect(output.match(/exit status 143.*\n +Clean stop/g)).toHaveLength(2);
+  });
+
+  test("does not call a stop clean if its drain was only assumed", async () => {
+    const script = `. ./deploy/stop-report.sh
+      inspect() { echo false; }
+      service=web status=0 report='clean=true drain=assumed application=exited'
+      explain_stop`;
+    const output = await run("sh", ["-c", script], { cwd: siteDirectory });
+    expect(output).toContain("the drain is not confirmed");
   });
 
   test("at log level warn, succeeds without calling the stops clean", async (context) => {
@@ -173,6 +184,27 @@ describe("a broken release", options, () => {
 
     await load.waitForRequests(100);
     expect((await load.stop()).lost).toEqual([]);
+  });
+
+  test("shows the agent's fatal error, and the application's last one despite a restart", async (context) => {
+    const site = await Site.start(context);
+    site.edit("compose.yaml", "&drain-timeout 35s", "&drain-timeout 35 seconds");
+    expect((await site.deploy()).output).toMatch(/^==> .*35 seconds/m);
+
+    site.edit("compose.yaml", "35 seconds", "35s");
+    // Only the first start fails, so the banner of the second follows the error.
+    site.write(
+      "web/server.js",
+      `const fs = require("node:fs");
+      if (!fs.existsSync("/tmp/started")) {
+        fs.writeFileSync("/tmp/started", "");
+        throw new Error(["no database", ...Array(18).fill("  at a frame")].join("\\n"));
+      }
+      ${idleRelease}`,
+    );
+    const { output } = await site.deploy();
+    expect(output).toContain("Error: no database");
+    expect(output).not.toMatch(/Node name|==> Starting/);
   });
 });
 

@@ -1,10 +1,11 @@
 // Deploys a copy of docker/site to three hosts over SSH. The tests share the hosts, and each continues from the previous one.
+import { mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { signalGroup } from "../../src/system/processes/process-group.js";
 import { readCodeBlock, readShellBlock } from "../support/docs/doc-pages.js";
 import { createTempDir, removeTempDir } from "../support/harness/temp-dir.js";
 import { timeUntil } from "../support/harness/waiting.js";
-import { missingNamespaces, missingPrograms } from "../support/system/programs.js";
+import { findProgram, missingNamespaces, missingPrograms } from "../support/system/programs.js";
 import { startLoad } from "../traffic/harness/start-load.js";
 import { readCommonName, writeCertificate } from "./production/certificate.js";
 import { checklist, hostsGuide, Site } from "./production/site.js";
@@ -16,6 +17,8 @@ const canRun =
   missingNamespaces() === undefined;
 
 const forever = "86400";
+
+const composeProgress = /(Container|Network|Volume) \S+ +Creat/;
 
 /** Compose folds a value of this length over several lines. */
 const longList = Array.from({ length: 20 }, (_, index) => `127.0.0.${index + 1}`).join(" ");
@@ -61,6 +64,26 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
     expect((await fetch(`http://${first}:7381/metrics`)).status).toBe(200);
     await composeOn(first, "exec -T balancer gossipd doctor");
     await composeOn(second, `exec -T web gossipd wait -name web-${third} -serving`);
+    expect(output).not.toMatch(composeProgress);
+  });
+
+  test("requires a token for RPC, and refuses a rollback without a previous image", async () => {
+    for (const [host, service] of [
+      [first, "balancer"],
+      [second, "web"],
+    ]) {
+      const command = `exec -T ${service} env -u GOSSIPD_RPC_AUTH -u SERF_RPC_AUTH gossipd members`;
+      await expect(composeOn(host, command)).rejects.toThrow(/authentication required/i);
+    }
+    expect(await expectRollback(1)).toContain("nothing was changed: there is no previous image");
+  });
+
+  test("refuses another project name without advising a second balancer", async () => {
+    for (const SERVICE of ["web", "balancer"]) {
+      const output = await expectDeploy(1, { COMPOSE_PROJECT_NAME: "shop", SERVICE });
+      expect(output).toContain(`Add "name: ${site.project.name}" to compose.yaml`);
+      expect(output).not.toContain("SERVICE=balancer");
+    }
   });
 
   test("runs a job once, deploys without losing a request, and then skips the finished hosts", async () => {
@@ -79,7 +102,8 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
     expect(output.match(/watching it/g)).toHaveLength(1);
     expect(output.match(/Clean stop/g)).toHaveLength(2);
     expect(await fetchReleases()).toEqual(["2", "2"]);
-    expect((await hosts.docker(third, "images", "--quiet")).split("\n")).toHaveLength(1);
+    expect(output).not.toMatch(composeProgress);
+    expect(readdirSync(site.path("logs")).filter((name) => name.includes(third))).toHaveLength(1);
     expect((await load.stop()).lost).toEqual([]);
 
     site.edit(".env", /WEB_HOSTS=.*/, `WEB_HOSTS="${second} ${third}"`);
@@ -87,6 +111,65 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
     expect(again).toContain("migrated 2");
     expect(again).not.toContain("replacing");
     site.write("compose.override.yaml", "services: {}");
+  });
+
+  test("deploys settings alone, with an optional dependency and a job that uses web's unlabelled image", async () => {
+    site.write(
+      "compose.override.yaml",
+      `services:
+        db: {image: db, profiles: [dev]}
+        job: {image: ${site.project.name}-web, entrypoint: [echo, job ran], pull_policy: never}
+        web:
+          environment: [RELEASE, REQUEST_TIMEOUT, GOSSIPD_RPC_AUTH=own$$token]
+          depends_on:
+            db: {condition: service_started, required: false}
+            job: {condition: service_completed_successfully}`,
+    );
+    // This hides the label that Compose 2.37 and 2.38 do not give to built images.
+    mkdirSync(site.path("bin"));
+    const wrapper = `#!/bin/sh\ncase $* in *.Config.Labels*) exit ;; esac\nexec ${findProgram("docker")} "$@"\n`;
+    writeFileSync(site.path("bin/docker"), wrapper, { mode: 0o755 });
+
+    const output = await expectDeploy(0, { PATH: `${site.path("bin")}:${hosts.env.PATH}` });
+
+    expect(output).toContain("job ran");
+    const environment = await composeOn(second, "exec -T web env");
+    expect(environment).not.toMatch(/^(RELEASE|REQUEST_TIMEOUT)=/m);
+    expect(environment).toContain("GOSSIPD_RPC_AUTH=own$token\n");
+  });
+
+  test("rolls back without a build, a job or a lost request, also on a host that lacks the image", async () => {
+    const load = startTraffic(first);
+    const previous = `${site.project.name}-web:previous`;
+    const id = await hosts.docker(third, "images", "--quiet", previous);
+    await hosts.docker(third, "rmi", "--force", id);
+    site.edit("web/Dockerfile", "WORKDIR", "RUN false\nWORKDIR");
+
+    const output = await expectRollback(0);
+
+    expect(output).not.toContain("job ran");
+    expect(output.match(/\S+(?=: copying the image)/g)).toEqual([third]);
+    expect(await fetchReleases()).toEqual(["1", "1"]);
+    expect((await load.stop()).lost).toEqual([]);
+    site.edit("web/Dockerfile", "RUN false\n", "");
+    site.write("compose.override.yaml", "services: {}");
+    await expectDeploy(0);
+  });
+
+  test("rolls back only the hosts that an unfinished deploy has reached", async () => {
+    site.write("web/release", "half");
+    const deploy = site.startDeploy();
+    const isHalfWay = () => deploy.stdout.includes(`${third}: copying`);
+    await deploy.waitFor("reaches the last host", isHalfWay, buildTimeout);
+    signalGroup(deploy.pid, "SIGTERM");
+    expect(await deploy.exited, deploy.combinedOutput).toBe(1);
+    expect(await fetchReleases()).toEqual(["half", "2"]);
+
+    expect(await expectRollback(0)).toContain(`${third}: already has this release`);
+
+    expect(await fetchReleases()).toEqual(["2", "2"]);
+    const images = (await hosts.docker(third, "images", "--quiet")).split("\n");
+    expect(new Set(images).size).toBe(2);
   });
 
   test("restores the old container after a crash or a bad setting", async () => {
@@ -292,6 +375,12 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
   /** Deploys, expects the exit status, and returns the output. */
   async function expectDeploy(expected: number, variables = {}): Promise<string> {
     const { output, status } = await site.deploy(variables);
+    expect(status, output).toBe(expected);
+    return output;
+  }
+
+  async function expectRollback(expected: number): Promise<string> {
+    const { output, status } = await site.rollBack();
     expect(status, output).toBe(expected);
     return output;
   }

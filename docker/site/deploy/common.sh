@@ -27,7 +27,9 @@ abort() {
 }
 
 read_options() {
-  [ $# = 0 ] || fail "expected no arguments (usage: [START_TIMEOUT=SECONDS] [WATCH_TIME=SECONDS] [SERVICE=balancer] ./deploy.sh)"
+  action=${*:-deploy}
+  [ $# = 0 ] || is_rollback ||
+    fail "unexpected argument \"$*\" (usage: [START_TIMEOUT=SECONDS] [WATCH_TIME=SECONDS] [SERVICE=balancer] ./deploy.sh [rollback])"
   start_timeout=${START_TIMEOUT:-60}
   start_timeout=${start_timeout%s}
   case $start_timeout in
@@ -40,11 +42,16 @@ read_options() {
   esac
 }
 
+is_rollback() {
+  [ "$action" = rollback ]
+}
+
+# In bash 3.2, which is the sh of macOS, a failure under "command" would end the script even in a condition.
 docker() {
   if [ -n "$host" ]; then
-    command docker --host "ssh://$host" "$@"
+    env docker --host "ssh://$host" "$@"
   else
-    command docker "$@"
+    env docker "$@"
   fi
 }
 
@@ -57,6 +64,17 @@ on() (
   host=$1
   shift
   "$@"
+)
+
+# on_each_host COMMAND...: runs a command for each host of the deployed service, until it fails.
+on_each_host() (
+  if [ -z "$hosts" ]; then
+    "$@"
+  else
+    for host in $hosts; do
+      "$@" || exit 1
+    done
+  fi
 )
 
 # contains LIST WORD
@@ -81,4 +99,9 @@ count_words() {
 # Prints a regular expression that matches each word of a list.
 print_pattern() {
   echo "($(echo "$1" | xargs | tr ' ' '|'))"
+}
+
+# print_digest LENGTH: prints that many hexadecimal digits of the input's hash.
+print_digest() {
+  if command -v sha256sum >/dev/null; then sha256sum; else shasum -a 256; fi | cut -c "1-$1"
 }

@@ -2,9 +2,19 @@
 # Reads the site's settings from "docker compose config", which merges all files and prints them in a fixed layout.
 
 read_config() {
+  refuse_unset_variables
   config=$(docker compose config) || exit 1
   project=$(printf '%s\n' "$config" | sed -n 's/^name: //p' | unquote)
   [ -n "$project" ] || fail '"docker compose config" prints no project name; upgrade to Docker Compose 2.24 or later'
+}
+
+# Compose only warns, and so cuts a secret short at a "$". Its warning has the rest of that secret as the name.
+refuse_unset_variables() {
+  case $(docker compose config 2>&1 >/dev/null) in
+    *'variable is not set'*)
+      fail "the settings use a variable that is not set. To see its name, run: docker compose config --quiet
+If a value in .env contains a \"\$\", put it in single quotes. If the variable may be empty, write \${NAME:-}." ;;
+  esac
 }
 
 unquote() {
@@ -18,11 +28,16 @@ read_variable() (
   printf '%s\n' "$document" | awk '/^[^ ]/ { is_selected = sub(/^x-value:/, "") } is_selected' | unquote
 )
 
-print_service() {
-  printf '%s\n' "$config" | awk -v header="  $1:" '
-    /^[^ ]/ { is_in_services = $0 == "services:" }
-    /^ ? ?[^ ]/ { is_selected = is_in_services && $0 == header }
+# print_entry SECTION NAME
+print_entry() {
+  printf '%s\n' "$config" | awk -v section="$1:" -v header="  $2:" '
+    /^[^ ]/ { is_in_section = $0 == section }
+    /^ ? ?[^ ]/ { is_selected = is_in_section && $0 == header }
     is_selected'
+}
+
+print_service() {
+  print_entry services "$1"
 }
 
 # read_setting SERVICE KEY
@@ -35,8 +50,20 @@ read_nested_setting() {
   print_service "$1" | sed -n "s/^      $2: //p" | tail -n 1 | unquote
 }
 
+# has_setting SERVICE KEY
+has_setting() {
+  print_service "$1" | grep -q "^    $2:"
+}
+
 has_build() {
-  print_service "$1" | grep -q '^    build:'
+  has_setting "$1" build
+}
+
+# list_sources SERVICE KEY: prints the names of a service's secrets or configs.
+list_sources() {
+  print_service "$1" | awk -v key="$2:" '
+    /^    [^ ]/ { is_selected = $1 == key }
+    is_selected && $2 == "source:" { print $3 }'
 }
 
 read_image_name() (

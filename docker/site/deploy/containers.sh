@@ -56,7 +56,7 @@ are_stopped() (
   done
 )
 
-# A container that is draining may have been sent SIGTERM already, and a second signal would kill its application.
+# A container that is draining may have been sent SIGTERM already. On a second one, gossipd 1.2 kills its application.
 # "gossipd leave" joins a stop that is in progress, or else starts one.
 stop_container() {
   if is_draining "$1"; then
@@ -77,25 +77,37 @@ retire_containers() {
   done
 }
 
-# Stops and removes the new containers in $1. The end of the last log, without the agent's routine lines,
-# usually shows why they failed.
+# Stops and removes the new containers in $1.
 discard_containers() {
   [ -n "$1" ] || return 0
   ensure_stopped "$1"
   for id in $1; do
     if remove_container "$id"; then echo "Removed the new container $id. Log: $log" >&2; fi
   done
-  awk '/application/ || !/\[INFO\]|"level":"info"|^==>/' "$log" | tail -n 25 >&2
+  print_excerpt "$log" >&2
+}
+
+# The end of a saved log usually shows why the container failed, once the agent's routine lines are gone.
+# Docker may have restarted the container, so its start-up banner can follow the error.
+print_excerpt() {
+  cut -d ' ' -f 2- "$1" | awk '
+    /^==> / { is_in_banner = /agent running!/ }
+    !/^(==> | )/ { is_in_banner = 0 }
+    is_in_banner || /^$/ { next }
+    /^==> (Starting|Log data|Caught signal|Gracefully)/ { next }
+    /\[INFO\]|"level":"info"/ && !/application/ { next }
+    { print }' | tail -n 40
 }
 
 remove_container() {
-  log=logs/$(date +%Y%m%d-%H%M%S)-$1.log
-  docker logs "$1" >"$log" 2>&1 || warn "cannot save the log of $1 in $log"
+  log=logs/$(date +%Y%m%d-%H%M%S)-${host:+$host-}$1.log
+  # A log can contain secrets.
+  (umask 077 && docker logs --timestamps "$1" >"$log" 2>&1) || warn "cannot save the log of $1 in $log"
   docker rm "$1" >/dev/null || return 1
   removed_containers="$removed_containers $1"
 }
 
 # The pattern matches only the files of remove_container, because the directory may have others.
 remove_old_logs() {
-  find logs/. -maxdepth 1 -type f -mtime +30 | grep -E '^logs/\./[0-9]{8}-[0-9]{6}-[0-9a-f]{12}\.log$' | xargs rm -f
+  find logs/. -maxdepth 1 -type f -mtime +30 | grep -E '^logs/\./[0-9]{8}-[0-9]{6}-(([0-9]+\.){3}[0-9]+-)?[0-9a-f]{12}\.log$' | xargs rm -f
 }

@@ -9,8 +9,9 @@ read_image_id() {
   docker image inspect --format '{{.Id}}' "$1" 2>/dev/null || :
 }
 
-print_previous_name() {
-  echo "$project-$1:previous" | tr '[:upper:]' '[:lower:]'
+# Prints the name that keeps a service's image during a build.
+print_kept_name() {
+  echo "$project-$1:kept" | tr '[:upper:]' '[:lower:]'
 }
 
 # With the containerd image store, a build drops the image whose name it takes, unless that has a second name.
@@ -42,10 +43,9 @@ keep_named_image() {
   keep_image "$1" "$(read_image_id "$(read_image_name "$1")")"
 }
 
-# keep_image SERVICE ID: fails if the image is gone, or if the service is about to run the previous one again.
+# keep_image SERVICE ID: fails if the image is gone.
 keep_image() {
-  previous_name=$(print_previous_name "$1")
-  [ -n "$2" ] && [ "$previous_name" != "$(read_image_name "$1")" ] && docker tag "$2" "$previous_name" 2>/dev/null
+  [ -n "$2" ] && docker tag "$2" "$(print_kept_name "$1")" 2>/dev/null
 }
 
 # An image without "build:" is pulled only if its policy asks for that, because it may have been loaded or tagged
@@ -65,7 +65,7 @@ build_images() {
 # because the previous one may reject the new state of the database.
 restore_images() {
   for job in $jobs_with_kept_image; do
-    contains "$finished_jobs" "$job" || docker tag "$(print_previous_name "$job")" "$(read_image_name "$job")"
+    contains "$finished_jobs" "$job" || docker tag "$(print_kept_name "$job")" "$(read_image_name "$job")"
   done
   if [ "$running_name" != "$image" ]; then
     warn "the web service still names the image $image. Change it back to $running_name before you run \"docker compose up\"."
@@ -80,7 +80,7 @@ restore_images() {
 
 # Deploying only a changed setting is legitimate, but the user may expect a newer image from a registry.
 report_unchanged_image() {
-  ! has_build web || return 0
+  if is_rollback || has_build web; then return 0; fi
   [ "$(read_image_id "$image")" = "$running_image" ] || return 0
   echo "The image $image is unchanged, so only the settings can be new."
   [ "$(read_setting web pull_policy)" = always ] ||

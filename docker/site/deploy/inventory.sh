@@ -4,6 +4,7 @@
 # Sets $service, and $hosts to the hosts on which it runs. All lists are empty for a site on one host.
 read_inventory() {
   service=web
+  hosts=
   web_hosts=$(read_host_list WEB_HOSTS) || exit 1
   if [ -z "$web_hosts" ]; then
     [ "${SERVICE:-}" != balancer ] ||
@@ -68,6 +69,8 @@ check_hosts() {
       abort "cannot reach $host with ssh. If the host is gone, remove it as docs/guides/several-hosts.md describes."
     docker version >/dev/null || abort "cannot use Docker on $host. Install it, and add your SSH user to the group docker."
     check_for_one_host_site
+    if contains "$balancer_hosts" "$host"; then check_project_name balancer; fi
+    if contains "$web_hosts" "$host"; then check_project_name web; fi
     [ -z "$(list_running_containers balancer)" ] || has_balancer=true
   done
   host=
@@ -83,6 +86,15 @@ check_for_one_host_site() {
     labelled=$(list_containers "$name" --filter "label=$release_label")
     [ "$containers" = "$labelled" ] ||
       abort "$host runs the one-host site. Stop it first with: DOCKER_HOST=ssh://$host docker compose down web balancer"
+  done
+}
+
+# Compose names the project after its directory, so another checkout would not find the site's containers.
+check_project_name() {
+  projects=$(docker ps --format '{{.Label "com.docker.compose.project"}}' \
+    --filter "label=$release_label" --filter "label=com.docker.compose.service=$1")
+  for name in $(without "$project" "$projects"); do
+    abort "$host runs the site's $1 under the project name $name, but this copy is named $project. Add \"name: $name\" to compose.yaml, and do not set COMPOSE_PROJECT_NAME."
   done
 }
 

@@ -8,7 +8,7 @@ job_container=
 
 # Prints SERVICE:CONDITION for web's jobs and for everything that they need, each after its own dependencies.
 list_job_steps() (
-  [ "$service" = web ] || exit 0
+  if [ "$service" != web ] || is_rollback; then exit 0; fi
   for dependency in $(list_dependencies web); do
     [ "${dependency#*:}" != service_completed_successfully ] || list_with_dependencies "$dependency"
   done | awk '!is_listed[$0]++'
@@ -48,7 +48,7 @@ run_job() {
     abort "the job $1 of an earlier deploy is still running. Wait for the container $container, or stop it."
   fi
   job_container=$container
-  docker compose run --detach --no-deps -T --name "$container" "$1" >/dev/null
+  docker compose ${host:+--progress=quiet} run --detach --no-deps -T --name "$container" "$1" >/dev/null
   # The shell handles a signal during "wait", but not during a command in the foreground.
   follow_job "$container" &
   wait $! || abort "the result of the job $1 is unknown"

@@ -23,7 +23,9 @@ start_new_containers() {
   failure="the new containers could not be started"
   old=$(list_containers web)
   phase=starting
-  docker compose up --detach --no-deps --no-recreate --scale "web=$(($(count_words "$old") + replicas))" web
+  set -- --detach --no-deps --no-recreate --scale "web=$(($(count_words "$old") + replicas))"
+  if is_rollback; then set -- "$@" --no-build --pull never; fi
+  docker compose up "$@" web
   new=$(list_new_containers)
   [ -n "$new" ] || abort "Compose started no new container"
 }
@@ -41,7 +43,7 @@ are_new_containers_serving() {
 report_deploy() {
   report_unchanged_image
   if ! are_new_containers_serving 10s >/dev/null || ! are_running_without_restart "$new"; then
-    echo 'The release is deployed, but has crashed or stopped serving since. Read "docker compose logs web", and deploy a fix or the previous source.' >&2
+    echo 'The release is deployed, but has crashed or stopped serving since. Read "docker compose logs web", and deploy a fix or run "./deploy.sh rollback".' >&2
     result=2
   else
     report_result
@@ -68,7 +70,7 @@ finish_on_this_host() {
       warn "nothing was deployed: ${failure:-a Docker command failed}"
       result=1 ;;
     stopping)
-      warn "the release is deployed, but old containers may still be serving. Deploy again to stop and remove them."
+      warn "the release is deployed, but old containers may still be serving. Run the same command again to stop and remove them."
       result=2 ;;
     verifying)
       warn "the release is deployed, but its final check was interrupted"

@@ -94,7 +94,15 @@ replace_container() {
 retire_old_containers() {
   failure="cannot remove the old container on $host"
   retire_containers "$old"
-  remove_unused_images || warn "cannot remove the unused images on $host"
+}
+
+# Until every host has the release, the image that it replaces stays the current one, to which a rollback returns.
+record_rollout() {
+  for host in $hosts; do
+    if ! is_reachable "$host" || ! record_image "$release_image" || ! remove_unused_images; then
+      warn "cannot record the image, or remove the unused ones, on $host"
+    fi
+  done
 }
 
 report_rollout() {
@@ -132,7 +140,7 @@ verify_members() {
 
 roll_back_host() {
   if ! is_reachable "$host"; then
-    warn "cannot roll back, because $host is unreachable. Deploy again when it responds."
+    warn "cannot roll back, because $host is unreachable. Run the same command again when it responds."
     return
   fi
   if [ "$phase" = creating ]; then
@@ -141,7 +149,7 @@ roll_back_host() {
     done
   else
     echo "$host: rolling back, after any drain in progress: $(echo "${reason#"$host": }" | head -n 1)" >&2
-    # A stop in the background may still send its signal, and a second one would kill the application.
+    # A stop in the background may still send its signal, and gossipd 1.2 kills the application on a second one.
     wait
     discard_containers "$new"
     restart_fallback

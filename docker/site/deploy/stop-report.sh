@@ -23,7 +23,8 @@ explain_stop() {
       echo "Unclean stop: it was killed before the agent had finished, by \"docker kill\", by its host, or at the end of its grace period."
       echo "  Raise stop_grace_period if it was killed during a stop." ;;
     *application=bypassed)
-      echo "Unclean stop: the main process did not pass the stop signal on. Start the server directly, not through npm or a shell." ;;
+      echo "Unclean stop: the main process exited on the stop signal before it had stopped its children."
+      echo "  Start the server directly, not through npm or a shell. If it has workers, make it stop them and wait for them." ;;
     *application=aborted) echo "Unclean stop: a second stop signal killed the application." ;;
     *application=not-running) echo "Unclean stop: the application had exited before it was asked to. See its log." ;;
     *drain=timed-out* | balancer*application=killed)
@@ -33,6 +34,9 @@ explain_stop() {
       echo "Unclean stop: a balancer did not confirm the drain. See the warnings in the log."
       echo '  Running "gossipd members" in the balancer without a terminal also causes this, without harm. Ask a server instead.' ;;
     *application=killed) echo "Unclean stop: the application was killed during its shutdown. Raise GOSSIPD_STOP_TIMEOUT, and the grace period with it." ;;
+    *'clean=true drain=assumed'*)
+      echo "No problem was reported, but the drain is not confirmed: a balancer could not see its proxy, and waited for a fixed time."
+      return 0 ;;
     *clean=true*)
       echo "Clean stop."
       return 0 ;;
@@ -55,6 +59,9 @@ is_report_suppressed() {
 
 # Prints the last line of a deploy whose release works.
 report_result() {
+  if is_rollback; then
+    echo "The earlier image serves again. Before the next deploy, fix or revert the release that was undone."
+  fi
   if [ "$result" = 0 ]; then
     echo "Deployed."
   else

@@ -4,7 +4,7 @@ import { onTestFinished, type TestContext } from "vitest";
 import { readDocPage, readShellBlock, root } from "../../support/docs/doc-pages.js";
 import { ManagedProcess } from "../../support/harness/managed-process.js";
 import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
-import { gossipdImage } from "../support/engine.js";
+import { docker, gossipdImage } from "../support/engine.js";
 import { ComposeProject } from "../support/project.js";
 import { requireCpuController, requireMemoryController } from "../support/resource-limits.js";
 
@@ -53,6 +53,7 @@ export class Site {
       await project.down();
     });
     await project.down();
+    await site.removeRollbackImages();
     // An uncached build can take longer than a block of commands may.
     await project.compose("build", "--quiet");
     await project.runCommands(readShellBlock(checklist, "gossipd doctor"));
@@ -100,6 +101,14 @@ export class Site {
     await this.project.runCommands(block.replace("gossipd keygen", `${gossipdImage} keygen`));
   }
 
+  /** The tests share a project name, so a rollback would find the images of an earlier test. */
+  private async removeRollbackImages(): Promise<void> {
+    for (const tag of ["current", "previous"]) {
+      const name = `${this.project.name}-web:${tag}`;
+      if ((await docker("images", "--quiet", name)) !== "") await docker("rmi", name);
+    }
+  }
+
   path(file: string): string {
     return join(this.project.directory, file);
   }
@@ -124,17 +133,24 @@ export class Site {
   }
 
   /** Starts deploy.sh in its own process group, as an interactive shell would. It skips the watch by default. */
-  startDeploy(variables: Readonly<Record<string, string>> = {}): ManagedProcess {
+  startDeploy(
+    variables: Readonly<Record<string, string>> = {},
+    args: readonly string[] = [],
+  ): ManagedProcess {
     const { cwd, env } = this.project.shellOptions;
     const options = { cwd, env: { ...env, WATCH_TIME: "0", ...variables }, detached: true };
-    const deploy = new ManagedProcess("deploy.sh", ["./deploy.sh"], options);
+    const deploy = new ManagedProcess("deploy.sh", ["./deploy.sh", ...args], options);
     onTestFinished(() => deploy.end());
     return deploy;
   }
 
-  async deploy(variables?: Readonly<Record<string, string>>) {
-    const deploy = this.startDeploy(variables);
+  async deploy(variables?: Readonly<Record<string, string>>, args?: readonly string[]) {
+    const deploy = this.startDeploy(variables, args);
     return { status: await deploy.exited, output: deploy.combinedOutput };
+  }
+
+  rollBack(variables?: Readonly<Record<string, string>>) {
+    return this.deploy(variables, ["rollback"]);
   }
 
   /** Returns the releases of release.js that respond to several requests. */
@@ -149,9 +165,13 @@ export class Site {
 
   /** Returns the log that a deploy has kept of a container. */
   readKeptLog(container: string): string {
+    return readFileSync(this.findKeptLog(container), "utf8");
+  }
+
+  findKeptLog(container: string): string {
     const directory = this.path("logs");
     const file = readdirSync(directory).find((name) => name.endsWith(`-${container}.log`));
     if (file === undefined) throw new Error(`no log of ${container} was kept`);
-    return readFileSync(join(directory, file), "utf8");
+    return join(directory, file);
   }
 }

@@ -1,0 +1,69 @@
+# shellcheck shell=sh
+# Keeps two images on each host for a rollback. The tag "current" is the image of the last deploy that finished,
+# or of the last rollback that began. The tag "previous" is the different image that was current before it.
+
+print_tagged_name() {
+  echo "$project-$service:$1"
+}
+
+list_image_names() {
+  docker image inspect --format '{{range .RepoTags}}{{println .}}{{end}}' "$1"
+}
+
+# Names an image of the deployed service by its content, because its ID can differ between Docker's image stores
+# and between cached builds. A host has that name from the machine that built the image.
+read_content_name() (
+  if [ -n "$host" ]; then
+    names=$(list_image_names "$1") || exit 1
+    echo "$names" | sort | grep -m 1 "^$(print_tagged_name content-)"
+  else
+    content=$(docker image inspect --format '{{json .RootFS}} {{json .Config}}' "$1") || exit 1
+    print_tagged_name "content-$(printf '%s\n' "$content" | print_digest 12)"
+  fi
+)
+
+# Prints the content name of the image with the tag $1, or nothing if there is none.
+read_tagged_image() (
+  id=$(docker images --quiet "$(print_tagged_name "$1")") || exit 1
+  [ -z "$id" ] || read_content_name "$(print_tagged_name "$1")"
+)
+
+# Prints the distinct images of the service's containers on all hosts, including the stopped ones.
+list_deployed_images() (
+  images=$(on_each_host list_container_images) || exit 1
+  echo "$images" | sort -u
+)
+
+# On one host, a build by hand can have dropped a container's image.
+list_container_images() (
+  containers=$(list_containers "$service") || exit 1
+  for id in $containers; do
+    read_content_name "$(inspect '{{.Image}}' "$id")" 2>/dev/null && continue
+    [ -z "$host" ] || exit 1
+    echo unknown
+  done
+)
+
+# Records a release that this script did not see through, such as the first one from "docker compose up".
+record_deployed_image() {
+  failure="cannot record the running image"
+  deployed_images=$(list_deployed_images)
+  if [ "$(count_words "$deployed_images")" = 1 ] && [ "$deployed_images" != unknown ]; then
+    on_each_host record_newest_container
+  fi
+}
+
+record_newest_container() (
+  containers=$(list_containers "$service") || exit 1
+  [ -z "$containers" ] || record_image "$(inspect '{{.Image}}' "$(echo "$containers" | head -n 1)")"
+)
+
+# A deploy of settings alone has the same content, so it does not displace the previous image.
+record_image() (
+  current=$(read_tagged_image current) || exit 1
+  recorded=$(read_content_name "$1") || exit 1
+  if [ -n "$current" ] && [ "$current" != "$recorded" ]; then
+    docker tag "$(print_tagged_name current)" "$(print_tagged_name previous)" || exit 1
+  fi
+  docker tag "$1" "$(print_tagged_name current)"
+)

@@ -1,0 +1,122 @@
+// "deploy.sh rollback" on one host.
+import { describe, expect, test } from "vitest";
+import { readCodeBlock, readShellBlock } from "../support/docs/doc-pages.js";
+import { timeUntil } from "../support/harness/waiting.js";
+import { startLoad } from "../traffic/harness/start-load.js";
+import { checklist, Site, siteAddress } from "./production/site.js";
+import { buildTimeout, docker } from "./support/engine.js";
+
+describe("a rollback", { timeout: 2 * buildTimeout }, () => {
+  test("deploys the previous image with the current settings, without a build, a job or a lost request", async (context) => {
+    const site = await Site.start(context, {
+      release: "1",
+      environment: { EDITION: "one" },
+      prepare(copy) {
+        copy.write("web/migrate.js", "");
+        copy.write("compose.override.yaml", readCodeBlock(checklist, "yaml", "migrate.js"));
+      },
+    });
+    const first = await site.project.containers("web");
+    expect(await site.rollBack()).toEqual({
+      status: 1,
+      output: expect.stringContaining("nothing was deployed: there is no previous image"),
+    });
+    expect(await site.project.containers("web")).toEqual(first);
+
+    await deployRelease(site, "2");
+    site.edit("compose.yaml", 'EDITION: "one"', 'EDITION: "two"');
+    await deployRelease(site, "2");
+    site.edit("web/Dockerfile", "WORKDIR", "RUN false\nWORKDIR");
+    const load = startLoad({ target: siteAddress, rate: 20, clients: { fresh: 2, kept: 2 } });
+
+    const command = readShellBlock(checklist, "deploy.sh rollback");
+    const output = await site.project.runCommands(`WATCH_TIME=0 ${command}`);
+
+    expect((await load.stop()).lost).toEqual([]);
+    expect(output).not.toContain("Running the job");
+    expect(output.match(/Clean stop/g)).toHaveLength(2);
+    expect(await site.listReleases()).toEqual(["1"]);
+    expect(await site.project.compose("exec", "-T", "web", "printenv", "EDITION")).toBe("two\n");
+
+    await site.project.compose("up", "-d");
+    await site.project.exec("balancer", "gossipd wait -members 2 -tag role=web -serving -agree");
+    expect(await site.listReleases()).toEqual(["1"]);
+
+    await expectRollback(site, "2");
+  });
+
+  test("undoes only a deploy that was killed, and keeps its target if it fails itself", async (context) => {
+    const site = await Site.start(context, { release: "1" });
+    await deployRelease(site, "2");
+    site.write("web/release", "3");
+    const deploy = site.startDeploy({ WATCH_TIME: "86400" });
+    await deploy.waitFor("watches", () => deploy.stdout.includes("watching"), buildTimeout);
+    await site.project.exec("balancer", "gossipd wait -members 4 -tag role=web -serving");
+    await deploy.kill();
+
+    await expectRollback(site, "2");
+    const running = await site.project.containers("web");
+    expect(running).toHaveLength(2);
+
+    site.write("compose.override.yaml", "services: {web: {environment: {RELEASE: crash}}}");
+    const failed = await site.rollBack();
+    expect(failed.status, failed.output).toBe(1);
+    site.write("compose.override.yaml", "services: {}");
+    await site.project.compose("up", "-d");
+    expect(await site.project.containers("web")).toEqual(running);
+
+    const killed = site.startDeploy({ WATCH_TIME: "86400" }, ["rollback"]);
+    await timeUntil("the rollback waits", () => killed.stdout.includes("watching"));
+    await killed.kill();
+    await expectRollback(site, "1");
+  });
+
+  test("of an image: is refused while docker compose up would bring the newer one back", async (context) => {
+    // Nothing listens on this port, so every pull fails.
+    const repository = "127.0.0.1:1/gossipd-test-rollback";
+    const load = async (site: Site, release: string, tag: string): Promise<void> => {
+      site.write("web/release", release);
+      await docker("build", "--quiet", "-t", `${repository}:${tag}`, site.path("web"));
+    };
+    const site = await Site.start(context, {
+      release: "1",
+      async prepare(copy) {
+        await load(copy, "1", "a");
+        copy.edit("compose.yaml", "build: web", `image: ${repository}:a`);
+      },
+    });
+    const expectRefusal = async (message: string): Promise<void> =>
+      expect(await site.rollBack()).toEqual({
+        status: 1,
+        output: expect.stringContaining(message),
+      });
+
+    await load(site, "2", "b");
+    site.edit("compose.yaml", `${repository}:a`, `${repository}:b`);
+    await deployRelease(site, "2");
+    await expectRefusal(`Change the web service's image to ${repository}:a`);
+    site.edit("compose.yaml", `${repository}:b`, `${repository}:a`);
+    site.write("compose.override.yaml", "services: {web: {pull_policy: always}}");
+    await expectRollback(site, "1");
+
+    site.write("compose.override.yaml", "services: {}");
+    await docker("tag", `${repository}:b`, `${repository}:a`);
+    await deployRelease(site, "2");
+    site.write("compose.override.yaml", "services: {web: {pull_policy: always}}");
+    await expectRefusal("Remove the web service's pull_policy");
+    site.write("compose.override.yaml", "services: {}");
+    await expectRollback(site, "1");
+  });
+});
+
+async function deployRelease(site: Site, release: string): Promise<void> {
+  site.write("web/release", release);
+  const { output, status } = await site.deploy();
+  expect(status, output).toBe(0);
+}
+
+async function expectRollback(site: Site, release: string): Promise<void> {
+  const { output, status } = await site.rollBack();
+  expect(status, output).toBe(0);
+  expect(await site.listReleases()).toEqual([release]);
+}
