@@ -13,8 +13,10 @@ x-timeouts:
 x-cluster: &cluster
   GOSSIPD_ENCRYPT_KEY: ${GOSSIPD_ENCRYPT_KEY:?put a key from "gossipd keygen" in .env}
   GOSSIPD_REMOTE_CONTROL: none
-  # The status page and the metrics. Do not publish this port.
+  # The metrics and the status page.
   GOSSIPD_HTTP_ADDR: 0.0.0.0:7380
+  # The status page's password, if .env has one. As a bearer token it also allows writes, so do not reuse the key.
+  GOSSIPD_HTTP_TOKEN: ${GOSSIPD_HTTP_TOKEN:-}
 
 # This limits each container's log to 50 MB. It overrides the daemon's log driver: to keep that, delete the services' "logging" lines.
 x-logging: &logging
@@ -22,7 +24,7 @@ x-logging: &logging
   options: { max-size: 10m, max-file: "5" }
 
 services:
-  # The balancer keeps the default timeouts, because the site is down while its only balancer waits for
+  # The balancer has a short stop timeout, because the site is down while its only balancer waits for
   # long requests. On several hosts, compose.hosts.yaml gives it the time to finish them.
   balancer:
     build: balancer
@@ -32,6 +34,7 @@ services:
       <<: *cluster
       # The seeds. On several hosts, deploy.sh replaces them for both services.
       GOSSIPD_RETRY_JOIN: web
+      GOSSIPD_STOP_TIMEOUT: 7s
     ports: ["8000:8000"]
     volumes: ["balancer:/var/lib/gossipd"]
     logging: *logging

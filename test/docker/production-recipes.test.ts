@@ -14,6 +14,7 @@ const options = { timeout: 2 * buildTimeout };
 
 const httpUrl = `http://${siteAddress.host}:${siteAddress.port}`;
 const httpsPort = 8095;
+const statusPort = 8096;
 const forged = { "x-forwarded-for": "203.0.113.9", "x-forwarded-proto": "forged" };
 
 describe("the site", options, () => {
@@ -27,9 +28,11 @@ describe("the site", options, () => {
     const { "x-forwarded-for": addresses } = await fetchHeaders(httpUrl);
     expect(addresses).toBe(`203.0.113.9, ${await readGateway(site)}`);
 
+    await fetch(`${httpUrl}/reset?token=hunter2`);
     await timeUntil("the request is logged", async () =>
-      / 200 .*"GET \/headers /.test(await site.project.compose("logs", "balancer")),
+      / 200 .*"GET \/reset/.test(await site.project.compose("logs", "balancer")),
     );
+    expect(await site.project.compose("logs", "balancer")).not.toContain("hunter2");
     for (const service of ["balancer", "web"]) {
       const [id] = await site.project.containers(service);
       const config = await docker(
@@ -51,7 +54,64 @@ describe("the site", options, () => {
   });
 });
 
+describe("the balancer", options, () => {
+  test("keeps its saved servers across a restart, unless another service has one of their addresses", async (context) => {
+    const site = await Site.start(context, { release: "1" });
+    await site.project.exec("balancer", "gossipd lb pause");
+    await site.project.compose("restart", "balancer");
+    expect(await fetchFirstResponse()).toMatchObject({ status: 200 });
+    await site.project.exec("balancer", "gossipd wait -members 2 -tag role=web -timeout 1m");
+    expect(await site.project.exec("balancer", "gossipd lb status || :")).toContain("paused for");
+
+    // As after a power cut, Docker gives the lowest free addresses to whatever starts first.
+    const addresses = await Promise.all(
+      (await site.project.containers("web")).map((id) => site.project.address(id)),
+    );
+    await site.project.compose("kill", "balancer");
+    await site.project.compose("kill", "web");
+    site.write(
+      "compose.override.yaml",
+      `services: {tool: {image: ${site.project.name}-web, entrypoint: [node, server.js], scale: 3}}`,
+    );
+    await site.project.compose("up", "-d", "--no-deps", "tool");
+    const tools = await site.project.containers("tool");
+    expect(await Promise.all(tools.map((id) => site.project.address(id)))).toEqual(
+      expect.arrayContaining(addresses),
+    );
+    await site.project.compose("start", "balancer");
+
+    expect(await fetchFirstResponse()).toMatchObject({ status: 503 });
+    await site.project.exec("balancer", "gossipd wait -name balancer -tag state=ready");
+    expect(await site.project.exec("balancer", "cat web.cfg")).toBe("backend web");
+    await site.project.compose("start", "web");
+    await site.project.exec("balancer", "gossipd wait -members 2 -tag role=web -serving");
+  });
+
+  test("ends a stream after 7 s when it stops, and so reports before Docker kills it", async (context) => {
+    const site = await Site.start(context, { release: "1" });
+    const request = get(httpUrl, { headers: { connection: "upgrade", upgrade: "echo" } });
+    const [, socket] = await once(request, "upgrade");
+    socket.on("error", () => {});
+    await site.project.compose("stop", "--timeout", "120", "balancer");
+    expect(await site.project.compose("logs", "balancer")).toContain("application=killed");
+  });
+});
+
 describe("the checklist's procedure", options, () => {
+  test("opens the status page with the password in .env", async (context) => {
+    await Site.start(context, {
+      prepare(copy) {
+        copy.append(".env", "GOSSIPD_HTTP_TOKEN=open-sesame\n");
+        copy.edit("compose.yaml", "ports: [", `ports: ["127.0.0.1:${statusPort}:7380", `);
+      },
+    });
+    const url = `http://127.0.0.1:${statusPort}`;
+    const authorization = `Basic ${btoa("operator:open-sesame")}`;
+    expect((await fetch(`${url}/`)).status).toBe(401);
+    expect((await fetch(`${url}/`, { headers: { authorization } })).status).toBe(200);
+    expect((await fetch(`${url}/metrics`)).status).toBe(200);
+  });
+
   test("applies haproxy.cfg only if it is valid", async (context) => {
     const site = await Site.start(context, { release: "1" });
     const balancer = await site.project.container("balancer");
@@ -135,6 +195,10 @@ describe("the checklist's procedure", options, () => {
 async function changeBalancer(site: Site): Promise<void> {
   await site.project.runCommands(readShellBlock(checklist, "--entrypoint haproxy"));
   await site.project.exec("balancer", "gossipd wait -members 2 -tag role=web -serving");
+}
+
+function fetchFirstResponse(): Promise<Response> {
+  return eventually("the balancer responds", () => fetch(httpUrl).catch(() => undefined));
 }
 
 /** Returns the headers that the application gets from a client that forges its own. */
