@@ -116,13 +116,20 @@ export function formatErrorLine(error: unknown): string {
 }
 
 /**
+ * Matches non-printable characters. Persian, Indic scripts and emoji need a zero-width joiner or
+ * non-joiner after their characters. Anywhere else it is a mistake that an error should make visible.
+ */
+const unprintableCharacters =
+  /(?!(?<=[^\p{ASCII}\p{C}\p{Z}])\p{Join_Control})[\p{C}\p{Zl}\p{Zp}]/gu;
+
+/**
  * Sanitises arbitrary text for logs and errors: one printable line, truncated to `limit`
  * characters.
  */
 export function sanitizeLine(text: string, limit = 200): string {
   // Slice first, so that the cost does not depend on the size of untrusted input.
   const start = text.slice(0, 4 * limit).trim();
-  const line = start.replace(/[\r\n\t ]+/g, " ").replace(/[\p{C}\p{Zl}\p{Zp}]/gu, "?");
+  const line = start.replace(/[\r\n\t ]+/g, " ").replace(unprintableCharacters, "?");
   const truncated = [...line].slice(0, limit).join("");
   return truncated.length < line.length || text.length > 4 * limit ? `${truncated}...` : truncated;
 }

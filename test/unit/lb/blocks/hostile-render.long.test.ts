@@ -136,7 +136,9 @@ function decideDesiredState(config: BalancerConfig, view: readonly LbMember[]): 
   const clusterView = { self: "edge", members: view, health, joined: true };
   const { desired } = policy.decide(1, clusterView, { result: () => "unknown" });
   for (const rejection of desired.refused) {
-    expect(`${rejection.node}${rejection.reason}`).not.toMatch(/[\p{C}\p{Zl}\p{Zp}]/u);
+    expect(`${rejection.node}${rejection.reason}`).not.toMatch(
+      /(?!\p{Join_Control})[\p{C}\p{Zl}\p{Zp}]/u,
+    );
     expect(rejection.node.length).toBeLessThanOrEqual(140);
     expect(rejection.reason.length).toBeLessThanOrEqual(610);
   }

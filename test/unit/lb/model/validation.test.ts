@@ -134,10 +134,20 @@ test("sanitizeLine turns arbitrary text into one printable line of bounded lengt
   fc.assert(
     fc.property(fc.string({ unit: anyCharacter, maxLength: 500 }), fc.nat(100), (text, limit) => {
       const line = sanitizeLine(text, limit);
-      expect(line).not.toMatch(/[\p{C}\p{Zl}\p{Zp}]/u);
+      expect(line).not.toMatch(/(?!\p{Join_Control})[\p{C}\p{Zl}\p{Zp}]/u);
       expect([...line].length).toBeLessThanOrEqual(limit + 3);
     }),
     { seed: 1 },
   );
   expect(sanitizeLine(" a\r\n\tb \u202e ")).toBe("a b ?");
+});
+
+test.for([
+  ["an emoji sequence", "👩\u200d💻", "👩\u200d💻"],
+  ["a Persian word", "می\u200cرود", "می\u200cرود"],
+  ["an ASCII word", "web\u200d", "web?"],
+  ["a text of its own", "\u200c", "?"],
+  ["a run of joiners", "é\u200d\u200d", "é\u200d?"],
+])("sanitizeLine keeps a zero-width joiner only where it is needed: %s", ([, text, expected]) => {
+  expect(sanitizeLine(text)).toBe(expected);
 });
