@@ -1,4 +1,5 @@
 import { isAbsolute } from "node:path";
+import { stripEscapeSequences } from "../../base/text/escape-sequences.js";
 import { pluralize } from "../../base/text/format-text.js";
 import { parseFirstShellCommand } from "../../base/text/shell-words.js";
 import { formatDuration } from "../../base/time/duration.js";
@@ -163,7 +164,7 @@ function describeRunOutcome({ result, failure, tookMillis }: HandlerRun): string
 
 /** Explains a failed run from its shell exit status and its last line of output. */
 function explainRunFailure({ exitStatus, output }: HandlerRun): string | undefined {
-  const lastLine = output.trim().split("\n").at(-1)?.trim() ?? "";
+  const lastLine = stripEscapeSequences(output).trim().split("\n").at(-1)?.trim() ?? "";
   const suffix = lastLine === "" ? "" : `: ${lastLine.slice(0, maxLineLength)}`;
   if (exitStatus === 127) return `a command or file was not found${suffix}`;
   if (exitStatus === 126) return `a file is not executable${suffix}`;
@@ -173,14 +174,16 @@ function explainRunFailure({ exitStatus, output }: HandlerRun): string | undefin
 
 /** A proxy prints the faulty line of its configuration before its final verdict. */
 function listLastOutputLines({ output }: HandlerRun): readonly string[] | undefined {
-  const lines = output.split("\n").filter((line) => line.trim() !== "");
+  const lines = stripEscapeSequences(output)
+    .split("\n")
+    .filter((line) => line.trim() !== "");
   if (lines.length <= 1) return undefined;
   return lines.slice(-maxOutputLines).map((line) => line.trimEnd().slice(0, maxLineLength));
 }
 
 function suggestRunRemedy({ exitStatus, id, output, result }: HandlerRun): RemediationStep {
   if (result === "timed out") return "speed up the handler or increase handler_timeout";
-  const lastLine = output.trim().split("\n").at(-1) ?? "";
+  const lastLine = stripEscapeSequences(output).trim().split("\n").at(-1) ?? "";
   const missing = parseMissingPath(lastLine);
   if (exitStatus === 127 && missing !== undefined) return `install ${missing}, or correct its path`;
   const denied = parseDeniedPath(lastLine);

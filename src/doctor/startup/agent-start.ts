@@ -1,5 +1,6 @@
 import { constants } from "node:fs";
 import { basename, dirname, extname } from "node:path";
+import { stripEscapeSequences } from "../../base/text/escape-sequences.js";
 import { parseFirstShellCommand } from "../../base/text/shell-words.js";
 import { runProgram } from "../../lb/drivers/shared/run-program.js";
 import {
@@ -231,7 +232,7 @@ async function checkTrialRun(
 ): Promise<readonly Finding[]> {
   const limits = { timeout: trialRunTimeout, cwd };
   const { code, output, signal, timedOut } = await runProgram([shellPath, "-c", command], limits);
-  const lastLines = output.trim().split("\n").slice(-3).join(" | ");
+  const lastLines = stripEscapeSequences(output).trim().split("\n").slice(-3).join(" | ");
   const cause = lastLines === "" ? undefined : `last output: ${lastLines}`;
   if (timedOut) {
     const summary = "started successfully in a trial run and was then stopped";

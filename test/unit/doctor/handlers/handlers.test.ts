@@ -250,6 +250,7 @@ describe("checkHandlerRuns", () => {
       { output: "haproxy.sh: no file /etc/x" },
       ["last output: haproxy.sh: no file /etc/x", "handlers rerun"],
     ],
+    [{ output: "\x1b[31mbroken\n\x1b[0m" }, ["last output: broken"]],
     [{ result: "timed out", tookMillis: 60_000 }, ["exceeded handler_timeout"]],
     [{ result: "interrupted" }, ["interrupted when the agent stopped"]],
   ] as const)("diagnoses the cause of the failed handler run %j", ([fields, expected]) => {
@@ -259,6 +260,7 @@ describe("checkHandlerRuns", () => {
 
   test.for([
     ["only\n", undefined],
+    ["\x1b[31m1\n2\n\x1b[0m", ["1", "2"]],
     ["1\n2\n3\n\n4\r\n5\n6\n7\n", ["2", "3", "4", "5", "6", "7"]],
   ])("shows the output %j of a failed run as %j", ([output, lines]) => {
     expect(checkHandlerRuns(withFailedRun({ output }), now)[0].output).toEqual(lines);

@@ -150,6 +150,12 @@ test("runs the service command as a test and reports its exit status and output"
   );
 });
 
+test("omits the colours from the output of a trial run", async () => {
+  const dir = new TestDirectory();
+  const server = dir.writeFile("server", "#!/bin/sh\nprintf '\\033[31mbroken\\033[0m'\nexit 3\n");
+  expect(formatProblems(await runCheck(server, dir, true))).toContain("last output: broken");
+});
+
 test("does not report a shell variable as a missing program", async () => {
   expect(summarizeFindings(await runCheck("$SERVER --x", new TestDirectory()))).toEqual([
     "skipped: program not checked: it depends on shell expansion",
