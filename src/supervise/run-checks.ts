@@ -2,6 +2,7 @@ import type { IncomingMessage } from "node:http";
 import { redactUrl } from "../base/cluster/address.js";
 import { lateResponseLimit } from "../base/cluster/degraded.js";
 import { formatSystemError } from "../base/system-errors.js";
+import { stripEscapeSequences } from "../base/text/escape-sequences.js";
 import { formatDuration } from "../base/time/duration.js";
 import type { Millis } from "../base/units.js";
 import { startUrlProbe, tryConnect } from "../system/network/probe.js";
@@ -140,7 +141,8 @@ async function checkCommand(
   const failure =
     exit === undefined ? `timed out after ${formatDuration(timeout)}` : describeExit(exit);
   if (failure === undefined) return undefined;
-  const lastLine = Buffer.from(tail.bytes()).toString().trim().split("\n").at(-1)?.trim();
+  const output = stripEscapeSequences(Buffer.from(tail.bytes()).toString());
+  const lastLine = output.trim().split("\n").at(-1)?.trim();
   return { message: `${command.slice(0, 100)}: ${lastLine ? `${failure}: ${lastLine}` : failure}` };
 }
 

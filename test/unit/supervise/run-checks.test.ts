@@ -42,6 +42,11 @@ describe("exec checks", () => {
     expect(await runCheck(exec("echo one; echo two >&2; exit 1"))).toMatch(/: exit status 1: two$/);
   });
 
+  test("omits colours from the last output line", async () => {
+    const command = "printf '\\033[31mdown\\n\\033[0m'; exit 1";
+    expect(await runCheck(exec(command))).toMatch(/status 1: down$/);
+  });
+
   test("trims the last output line", async () => {
     expect(await runCheck(exec('echo one; echo "  two"; exit 1'))).toMatch(/status 1: two$/);
   });
