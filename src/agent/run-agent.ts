@@ -145,7 +145,7 @@ class AgentRunner implements SignalTarget {
     const logs = this.output.createLogRouter(config.settings.logLevel);
     if (createApp !== undefined && isQuiet(config.settings))
       this.output = omitProgress(this.output);
-    const app = createApp?.(config);
+    const app = createApp?.(config.settings);
     this.#configuredApp = app;
     if (this.stopSignal === "SIGUSR1" && (await wasDebuggerOpenedBySignal()))
       this.signals.handleSignal("SIGTERM");

@@ -14,12 +14,11 @@ import { isInTerminalForeground } from "../../system/processes/processes.js";
 import { resolvesWithin, scheduleTimeout } from "../../system/timers.js";
 import { getWorkingDirectory } from "../../system/working-directory.js";
 import type { DrainedStop, SupervisedApp } from "../component.js";
-import type { MergedSettings } from "../config/merge.js";
 import type { Settings } from "../config/settings.js";
 import { monotonicNow } from "../net/sockets/driver.js";
 
 /** Creates the supervised application. Throws `OperatorError` if the settings are invalid. */
-export type SupervisedAppFactory = (config: MergedSettings) => SupervisedApp;
+export type SupervisedAppFactory = (settings: Settings) => SupervisedApp;
 
 /**
  * Time after which a member leaves, even if its application is still stopping. The leave takes about
@@ -42,14 +41,13 @@ const maxReloadWait: Millis = seconds(2);
 
 /** Returns an application that runs `program` with `args` for the lifetime of the agent. */
 export function createSupervisedApp(
-  { origins, settings }: MergedSettings,
+  settings: Settings,
   program: string,
   args: readonly string[],
 ): SupervisedApp {
   const checks = parseReadinessChecks(settings);
   const restart = parseRestartPolicy(settings.restart);
   const configuredSignal = parseStopSignal(settings.stopSignal);
-  const stopsMainOnly = origins.stopMainOnly.kind === "default" ? undefined : settings.stopMainOnly;
   const hasStopTimeout = settings.stopTimeout > 0;
   const {
     checkInterval: interval,
@@ -123,7 +121,7 @@ export function createSupervisedApp(
     start({ onExit, environment, isOutOfService, log, setState }) {
       const watchdog = new Watchdog();
       const activation = resolveSocketActivation(environment, process, log);
-      const launch = { program, args, ...activation, stopsMainOnly };
+      const launch = { program, args, ...activation, stopsMainOnly: settings.stopMainOnly };
       // Kill the application however the agent exits, including on an uncaught exception.
       process.once("exit", kill);
       let hasBeenReady = false;

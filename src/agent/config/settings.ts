@@ -114,6 +114,11 @@ function onByDefault(key: string, flag: string) {
   return toggle({ flag, key, default: true, negated: true });
 }
 
+/** Declares a boolean that differs from both true and false while it is not set. */
+function toggleWithoutDefault(flag: string, help: string) {
+  return { ...toggle({ flag }).help(help), default: undefined };
+}
+
 /**
  * The settings of every agent, in the order in which the help lists them. The library's
  * `AgentOptions` documents the same settings in its own terms.
@@ -408,8 +413,9 @@ const runSettings = {
   stopSignal: token({ flag: "stop-signal SIGNAL" }).help(
     "Signal used to stop the application, specified by name or number. By default, the application gets the signal that stopped the agent, or TERM after gossipd leave. If the agent itself receives this signal, it starts a graceful shutdown, as it does for TERM and INT.",
   ),
-  stopMainOnly: toggle({ flag: "stop-main-only" }).help(
-    "Whether the stop signal goes only to the application's main process (true) or to its whole process group (false). Unless you set it explicitly, it goes only to a main process that handles it, and otherwise to the group. Processes that outlive the main process get TERM.",
+  stopMainOnly: toggleWithoutDefault(
+    "stop-main-only",
+    "Whether the stop signal goes only to the application's main process (true) or to its whole process group (false). By default, it goes only to a main process that handles it, and otherwise to the group. Processes that outlive the main process get TERM.",
   ),
   stopDelay: limit({ flag: "stop-delay DURATION" }).help(
     "Minimum time that the member remains in the draining state before the stop signal is sent (default 0). Use it for clients that gossipd cannot wait for, such as those that find servers through DNS and cache the answer. It does not help a proxy that is updated by a member-leave handler, because the member leaves only after the stop signal. Set -handler-pool on the proxy's agent instead.",
@@ -423,7 +429,9 @@ const settingSpecs = { ...agentSettings, ...runSettings };
 
 /** The agent's settings after merging defaults, files, environment and flags. */
 export type Settings = {
-  readonly [Name in keyof typeof settingSpecs]: KindValues[(typeof settingSpecs)[Name]["kind"]];
+  readonly [Name in keyof typeof settingSpecs]:
+    | KindValues[(typeof settingSpecs)[Name]["kind"]]
+    | Extract<(typeof settingSpecs)[Name]["default"], undefined>;
 };
 
 /** The settings provided by a single source: a file, the environment, the flags or the defaults. */

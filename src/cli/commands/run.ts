@@ -110,8 +110,8 @@ Configuration:
       err,
       enableLogMode: terminal.enableLogMode.bind(terminal),
     };
-    return await runAgent(toConfigInputs(args, terminal), agentOutput, (config) =>
-      createSupervisedApp(config, program, rest),
+    return await runAgent(toConfigInputs(args, terminal), agentOutput, (settings) =>
+      createSupervisedApp(settings, program, rest),
     );
   },
 };

@@ -17,8 +17,8 @@ async function supervise(overrides = {}) {
   const server = createServer((_, response) => respond(response));
   await once(server.listen(0, "127.0.0.1"), "listening");
   const checks = { checkHttp: [`${server.address().port}/`], checkInterval: 20, checkTimeout };
-  const config = createConfigFromSettings({ ...checks, ...overrides });
-  const app = createSupervisedApp(config, "sleep", ["600"]);
+  const { settings } = createConfigFromSettings({ ...checks, ...overrides });
+  const app = createSupervisedApp(settings, "sleep", ["600"]);
   onTestFinished(async () => {
     await app.stop(undefined);
     server.close();

@@ -273,6 +273,19 @@ describe("config show", () => {
     expect(code).toBe(0);
   });
 
+  test("prints the stop settings' defaults as values that a file leaves unset", async () => {
+    const show = async (...args: string[]) => {
+      const { stdout } = await runConfig(["show", bind, "-format=json", ...args]);
+      const { stop_main_only, stop_signal, stop_timeout } = JSON.parse(stdout);
+      return Object.entries({ stop_main_only, stop_signal, stop_timeout });
+    };
+    const defaults = await show();
+    const values = Object.fromEntries(defaults.map(([name, { value }]) => [name, value]));
+    expect(values).toEqual({ stop_main_only: null, stop_signal: "", stop_timeout: "0s" });
+    const directory = tempDir({ "agent.json": JSON.stringify(values) });
+    expect(await show(`-config-dir=${directory}`)).toEqual(defaults);
+  });
+
   test.for([[], ["-format=json"]])("hides secrets with the flags %j", async (format) => {
     const { stdout, stderr } = await runConfig(["show", bind, ...format], {
       GOSSIPD_ENCRYPT_KEY: key,
