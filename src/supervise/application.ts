@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { isatty } from "node:tty";
 import { createDeferred } from "../base/deferred.js";
 import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
-import { type Instant, type Millis, maxTimerDelay, seconds } from "../base/units.js";
+import { type Millis, maxTimerDelay, seconds } from "../base/units.js";
 import { getPathKind, listExecutableCandidates } from "../system/paths.js";
 import {
   type Environment,
@@ -28,7 +28,12 @@ import {
   spawnInBackground,
   spawnInForeground,
 } from "./spawn-application.js";
-import { inspectMainProcess, isServerBypassed, type MainProcess } from "./stop-delivery.js";
+import {
+  hasAwaitedWorkers,
+  inspectMainProcess,
+  isServerBypassed,
+  type MainProcess,
+} from "./stop-delivery.js";
 import type { Watchdog } from "./watchdog.js";
 
 /** How the application exited, or why it could not be started. */
@@ -47,7 +52,6 @@ interface SentStop {
   readonly signal: NodeJS.Signals;
   readonly isMainOnly: boolean;
   readonly main: MainProcess;
-  readonly at: Instant;
 }
 
 /** Grace period for processes that remain in the group after the application has exited. */
@@ -171,7 +175,7 @@ export class ApplicationProcess {
       // As under Docker, a main process with a handler stops its children. One without it cannot.
       const main = inspectMainProcess(group, effectiveSignal);
       const isMainOnly = !this.#hasMainExited && (this.#stopsMainOnly ?? main.hasHandler);
-      this.#sentStop = { signal: effectiveSignal, isMainOnly, main, at: performance.now() };
+      this.#sentStop = { signal: effectiveSignal, isMainOnly, main };
       (isMainOnly ? signalProcess : signalGroup)(group, effectiveSignal);
       // A stopped process does not handle the signal until it is continued.
       signalGroup(group, "SIGCONT");
@@ -268,17 +272,17 @@ export class ApplicationProcess {
   async #terminateOrphans(exit: ApplicationExit): Promise<void> {
     this.#hasMainExited = true;
     const [group, stop] = [this.#group, this.#sentStop];
-    const elapsed = performance.now() - (stop?.at ?? 0);
     const hasOrphans = group !== undefined && signalGroup(group, 0);
     if (hasOrphans) {
       this.#orphaned.resolve();
       this.stop("SIGTERM", orphanGrace);
     }
     if (stop !== undefined) {
+      const hasAwaited = hasAwaitedWorkers(stop.main);
       // The processes are listed first, because workers without a handler die with the signal.
       const remaining = (hasOrphans && (await listGroupMembers(group))) || [];
       const isFatal = stop.isMainOnly && this.#wasKilledBy(exit, stop.signal);
-      if (isFatal && isServerBypassed({ ...stop, elapsed, remaining })) this.#bypassed.resolve();
+      if (isFatal && isServerBypassed({ ...stop, hasAwaited, remaining })) this.#bypassed.resolve();
       if (hasOrphans) terminateRemainder(group, stop, remaining);
     }
     if (hasOrphans) await this.#waitForGroup(group);

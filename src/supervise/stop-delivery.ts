@@ -1,10 +1,10 @@
 // Decides which of the application's processes get the stop signal, and judges whether it has reached
 // those that needed it.
-import type { Millis } from "../base/units.js";
 import { catchesSignal } from "../system/processes/process-group.js";
 import {
   listChildProcessesSync,
   type ProcessEntry,
+  readPageFaults,
   readProcessEntrySync,
 } from "../system/processes/processes.js";
 
@@ -14,29 +14,44 @@ export interface MainProcess {
   /** Node.js and Go always count as having one, because their runtimes catch the signal to exit. */
   readonly hasHandler: boolean;
   readonly children: readonly Pick<ProcessEntry, "id" | "name">[];
+  /** The least that the agent's reaped page faults will be if the process waits for its workers. */
+  readonly faultsIfAwaited: number;
 }
 
 /** A stop signal that went only to the main process, and has killed it. */
 export interface FatalStop {
   readonly signal: NodeJS.Signals;
   readonly main: MainProcess;
-  /** How long the main process has survived the signal. */
-  readonly elapsed: Millis;
+  /** See {@link hasAwaitedWorkers}. */
+  readonly hasAwaited: boolean;
   /** The processes of its group that have outlived it. */
   readonly remaining: readonly Pick<ProcessEntry, "id" | "pid" | "ppid">[];
 }
 
-/** A main process that dies sooner than this has not waited for its workers. */
-const minWorkerStopTime: Millis = 100;
-
 export function inspectMainProcess(pid: number, signal: NodeJS.Signals): MainProcess {
   // Every shell catches SIGINT without passing it on, so that handler alone proves nothing.
   const isShellDefault = signal === "SIGINT" && !catchesSignal(pid, "SIGTERM");
+  const name = readProcessEntrySync(pid)?.name;
+  const children = listChildProcessesSync(pid) ?? [];
+  // The main process is read first, so that a worker that it reaps meanwhile does not count twice.
+  const pids = [pid, ...children.filter((child) => child.name === name).map((child) => child.pid)];
+  const faults = pids.map(readPageFaults).reduce((sum, { own, reaped }) => sum + own + reaped, 0);
   return {
-    name: readProcessEntrySync(pid)?.name,
+    name,
     hasHandler: catchesSignal(pid, signal) && !isShellDefault,
-    children: listChildProcessesSync(pid) ?? [],
+    children,
+    faultsIfAwaited: readPageFaults("self").reaped + faults,
   };
+}
+
+/**
+ * Whether a main process that has exited had waited for its workers. Timing cannot tell, because idle
+ * workers stop within milliseconds, and abandoned ones exit as fast. However, the kernel adds the page
+ * faults of a process to those of the parent that waits for it (see cminflt in proc_pid_stat(5)), so only
+ * those of awaited workers reach the agent.
+ */
+export function hasAwaitedWorkers({ faultsIfAwaited }: MainProcess): boolean {
+  return readPageFaults("self").reaped >= faultsIfAwaited;
 }
 
 /**
@@ -60,11 +75,11 @@ function isRemainderSignalledWrongly({ remaining, signal }: FatalStop): boolean 
  * Workers, which run the same program as their primary, may exit as soon as they lose it, as those of
  * `node:cluster` do. They count even if they remain, because that exit races with the remainder's SIGTERM.
  */
-function hasAbandonedChildren({ elapsed, main, remaining }: FatalStop): boolean {
+function hasAbandonedChildren({ hasAwaited, main, remaining }: FatalStop): boolean {
   return main.children.some((child) => {
     const hasExited = !remaining.some(({ id }) => id === child.id);
     if (hasExited && !main.hasHandler) return true;
-    const wasAwaited = hasExited && elapsed >= minWorkerStopTime;
+    const wasAwaited = hasExited && hasAwaited;
     return child.name === main.name && !wasAwaited;
   });
 }

@@ -39,6 +39,9 @@ const readBuffer = Buffer.allocUnsafeSlow(16 * 1024);
 /** Maximum number of processes to inspect in one process tree. */
 const maxTreeSize = 256;
 
+/** Splits /proc/PID/stat into the PID, name, state and the rest. The name can contain any character. */
+const statPattern = /^(\d+) \((.*)\) (\S) (.*)/s;
+
 let sliceEnd: Instant = 0;
 
 /** Lets the event loop run if the current {@link readSlice} is over. Call it between reads. */
@@ -99,9 +102,15 @@ export function isStillRunning({ id, pid }: Pick<ProcessEntry, "id" | "pid">): b
   return readProcessEntrySync(pid)?.id === id;
 }
 
+/** Returns the minor page faults of a process and of the descendants that it has reaped, or zeros. */
+export function readPageFaults(pid: number | "self"): { own: number; reaped: number } {
+  const rest = statPattern.exec(readProcFileSync(pid, "stat") ?? "")?.[4] ?? "";
+  const [own = 0, reaped = 0] = rest.split(" ", 8).slice(6).map(Number);
+  return { own, reaped };
+}
+
 function parseProcessStat(text = ""): ProcessEntry | undefined {
-  // The name can contain any character, including parentheses.
-  const [, pid, name, state, rest = ""] = /^(\d+) \((.*)\) (\S) (.*)/s.exec(text) ?? [];
+  const [, pid, name, state, rest = ""] = statPattern.exec(text) ?? [];
   if (name === undefined || state === "Z" || state === "X") return undefined;
   const fields = rest.split(" ", 19).map(Number);
   const [ppid = 0, pgid = 0, session = 0, , foregroundPgid = 0] = fields;

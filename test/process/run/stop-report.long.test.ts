@@ -227,6 +227,32 @@ test("reports a node:cluster primary without a handler as bypassed", async ({ di
   expect(listReports(proc.stderr)).toEqual([expect.stringContaining("application=bypassed")]);
 });
 
+test.for([
+  ["has waited for its worker", "exited", "worker.once('exit', raise).process.kill('SIGKILL')"],
+  // The worker is a zombie that nobody has waited for, and the delay must not suggest otherwise.
+  ["abandons its worker", "bypassed", "worker.process.kill('SIGKILL'); block(500); raise()"],
+])(
+  "reports a primary that %s and raises the signal again as %s",
+  async ([, outcome, handler], { directory, run }) => {
+    const file = join(directory, "server.cjs");
+    writeFileSync(
+      file,
+      `const cluster = require("node:cluster");
+      const raise = () => process.kill(process.pid, "SIGTERM");
+      const block = (time) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, time);
+      if (cluster.isPrimary) {
+        const worker = cluster.fork().once("online", () => console.log("serving"));
+        process.once("SIGTERM", () => { ${handler} });
+      }`,
+    );
+    const proc = run([process.execPath, file]);
+    await proc.waitForOutput("serving\n");
+    proc.signal("SIGTERM");
+    await proc.exited;
+    expect(listReports(proc.stderr)).toEqual([expect.stringContaining(`application=${outcome}`)]);
+  },
+);
+
 test("has the same fields in a JSON log, after gossipd leave", async ({ script }) => {
   const proc = script(server, { flags: ["-log-format=json", "-stop-timeout=60s"] });
   await proc.waitForState("ready");

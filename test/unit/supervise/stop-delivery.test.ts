@@ -9,7 +9,7 @@ test.for([
   ["a server without children", {}, false],
   ["a primary whose workers exit with it", { children: [worker] }, true],
   ["a primary whose workers remain", { children: [worker], remaining: [worker] }, true],
-  ["a primary that has waited for its workers", { children: [worker], elapsed: 500 }, false],
+  ["a primary that has waited for its workers", { children: [worker], hasAwaited: true }, false],
   ["a server without a handler whose helper exits", { children: [shell], hasHandler: false }, true],
   ["a server whose helper remains", { children: [shell], remaining: [shell] }, false],
   ["npm, whose shell dies above a server", { children: [shell], remaining: [grandchild] }, false],
@@ -18,11 +18,11 @@ test.for([
 ])("judges the death of %s", ([, stop, isBypassed]) => {
   const {
     children = [],
-    elapsed = 5,
+    hasAwaited = false,
     hasHandler = true,
     remaining = [],
     signal = "SIGTERM",
   } = stop;
   const main = { name: "server", hasHandler, children };
-  expect(isServerBypassed({ signal, main, elapsed, remaining })).toBe(isBypassed);
+  expect(isServerBypassed({ signal, main, hasAwaited, remaining })).toBe(isBypassed);
 });
