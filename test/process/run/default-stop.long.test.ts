@@ -3,6 +3,7 @@ import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect } from "vitest";
 import { runTest } from "../../support/agent/run-fixture.js";
+import { gossipdBin } from "../../support/harness/agent-process.js";
 import { eventually, pause } from "../../support/harness/waiting.js";
 
 const test = runTest.concurrent;
@@ -37,6 +38,27 @@ test("after a signal, leaves during a slow clean-up and never kills the applicat
   expect(proc.stderr).toContain("application=exited");
 });
 
+test("gossips an event that the application sends after its member has left", async ({
+  directory,
+  peer,
+  script,
+}) => {
+  const [done, received] = [join(directory, "done"), join(directory, "received")];
+  const observer = await peer([`-event-handler=user:bye=touch ${received}`]);
+  const sendEvent = `${process.execPath} ${gossipdBin} event -coalesce=false bye`;
+  const cleanUp = `until test -e ${done}; do sleep 0.05; done; ${sendEvent}; exit`;
+  const proc = script(`trap '${cleanUp}' TERM; ${serve}`, { flags: [`-join=${observer.ip}`] });
+  await proc.waitForOutput("up\n");
+  await proc.waitForOutput("Join completed");
+  proc.signal("SIGTERM");
+  await eventually("the member has left", async () => (await observer.statuses()).app === "left");
+  // The leave itself keeps the agent running for a moment.
+  await pause(3_000);
+  writeFileSync(done, "");
+  expect(await proc.exited).toBe(0);
+  await eventually("the event has arrived", () => existsSync(received));
+});
+
 test("after gossipd leave, kills an application that does not stop within 30 s", async ({
   directory,
   script,
@@ -48,6 +70,17 @@ test("after gossipd leave, kills an application that does not stop within 30 s",
   expect(await proc.exited).toBe(137);
   expect(proc.stderr).toContain("sending SIGKILL timeoutMs=30000");
   expect(await left).toMatchObject({ code: 0 });
+});
+
+test("with a stop timeout, does not leave before the application has exited", async ({
+  directory,
+  script,
+}) => {
+  const proc = script(cleanUpUntil(join(directory, "never")), { flags: ["-stop-timeout=9s"] });
+  await proc.waitForOutput("up\n");
+  proc.signal("SIGTERM");
+  expect(await proc.exited).toBe(137);
+  expect(proc.stderr).not.toContain("still stopping");
 });
 
 test("ignores a repeated SIGTERM", async ({ directory, script }) => {
@@ -104,6 +137,16 @@ describe.runIf(process.platform === "linux")("with /proc", () => {
     } finally {
       process.kill(readPid());
     }
+  });
+
+  test("only forwards SIGWINCH to an httpd that has no handler for it", async ({ script }) => {
+    const proc = script(`printf httpd >/proc/$$/comm; trap 'exit 4' USR2; ${serve}`);
+    await proc.waitForOutput("up\n");
+    proc.signal("SIGWINCH");
+    await proc.waitForState("ready");
+    proc.signal("SIGUSR2");
+    expect(await proc.exited).toBe(4);
+    expect(proc.stderr).not.toContain("Caught signal");
   });
 
   const traps = ["TERM", "INT", "QUIT", "USR1", "WINCH"]

@@ -124,6 +124,16 @@ describe.skipIf(missingPty() || missingPrograms("bash").length > 0)(
       expect(await session.exitCode()).toBe(130);
     });
 
+    test("stops an application outside the foreground with SIGTERM on Ctrl-C", async () => {
+      const app = `trap 'exit 4' TERM; trap 'exit 5' INT; echo "up $((6 * 7))"; while :; do sleep 0.05; done`;
+      const inner = [process.execPath, gossipdBin, "run", ...agentFlags(), "--", "sh", "-c", app];
+      const withoutInput = ["sh", "-c", 'exec "$@" </dev/null', "sh"];
+      const session = await TerminalSession.start([...withoutInput, ...inner]);
+      await session.waitFor("up 42");
+      session.type(ctrlC);
+      expect(await session.exitCode()).toBe(4);
+    });
+
     test("passes environment variables whose names are not shell identifiers", async () => {
       const inner = [process.execPath, gossipdBin, "run", ...agentFlags(), "--", "env"];
       const session = await TerminalSession.start(["env", "discovery.type=single node", ...inner]);
