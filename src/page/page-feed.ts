@@ -138,7 +138,7 @@ export class AgentEventStreamClient {
       requestTimeout,
     );
     try {
-      const response = await fetch("v1/events", { signal: stream.signal, cache: "no-store" });
+      const response = await fetch(toAgentUrl("v1/events"), { signal: stream.signal, cache: "no-store" });
       if (!response.ok || response.body === null) throw await toResponseError(response);
       const reader = new EventStreamReader();
       const decoder = new TextDecoder();
@@ -183,7 +183,7 @@ export class AgentEventStreamClient {
       await new Promise((resolve) => setTimeout(resolve, heartbeatInterval));
       const timer = setTimeout(markUnresponsive, heartbeatTimeout);
       try {
-        const response = await fetch("healthz", { signal, cache: "no-store" });
+        const response = await fetch(toAgentUrl("healthz"), { signal, cache: "no-store" });
         // A reverse proxy can answer in the agent's place.
         if (response.status >= 500) throw await toResponseError(response);
         await response.text();
@@ -252,7 +252,7 @@ export class AgentEventStreamClient {
   async #get<Body>(path: string, { signal }: AbortController): Promise<Body> {
     const timeoutSignal = AbortSignal.any([signal, AbortSignal.timeout(requestTimeout)]);
     const headers = { [statusPageHeader]: "1" };
-    const response = await fetch(path, { headers, signal: timeoutSignal, cache: "no-store" });
+    const response = await fetch(toAgentUrl(path), { headers, signal: timeoutSignal, cache: "no-store" });
     if (!response.ok) throw await toResponseError(response);
     // The Date header is truncated to whole seconds, so add half a second to cancel the average
     // error.
@@ -325,4 +325,12 @@ export class EventStreamReader {
     }
     return events;
   }
+}
+
+/**
+ * Resolves `path` against the page's URL without its user name and password, because `fetch` rejects a
+ * URL that has them. The browser still sends the password with which it has loaded the page.
+ */
+function toAgentUrl(path: string): URL {
+  return new URL(path, location.origin + location.pathname);
 }

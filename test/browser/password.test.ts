@@ -67,6 +67,17 @@ describe.skipIf(shouldSkip)("a browser on another host", () => {
     expect(prompts).toEqual(["basic gossipd", "basic gossipd"]);
   });
 
+  test("shows live data if the URL contains the password", async () => {
+    const url = new URL(await startRemoteAgent(token));
+    url.username = "me";
+    url.password = token;
+    const page = await browser.newPage();
+    onTestFinished(() => page.close());
+    await page.goto(url.href);
+    await page.waitForSelector('[data-connection="live"]');
+    await page.waitForSelector('[data-member="n1"]');
+  });
+
   test("shows a page that names http_token if the prompt is cancelled", async () => {
     const { page, prompts } = await openWithPasswords(await startRemoteAgent(token), []);
     expect(await page.textContent("h1")).toBe("Access denied");
