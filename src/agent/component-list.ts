@@ -37,10 +37,16 @@ export function createAgentComponents(
   });
   const selfStatus = new AgentStatusReporter(context);
   const handlerStates = registerHandlerIntrospectionMethods(context.methods, context);
-  const prober = createPathProber(addressMonitor, context.files.keyring, () => {
+  const getSeeds = (): readonly string[] => {
     const { retryJoin, startJoin } = context.liveSettings.settings;
     return [...startJoin, ...retryJoin];
-  });
+  };
+  const prober = createPathProber(
+    addressMonitor,
+    context.files.keyring,
+    getSeeds,
+    context.isGossipTrusted,
+  );
   registerTopics(context, selfStatus, prober);
   const health = createHealthFileWriter(process.env, context.listeners, () => selfStatus.health());
   return [

@@ -1,3 +1,4 @@
+import type { IpMatcher } from "../base/cluster/ip-ranges.js";
 import type { Member } from "../base/cluster/member.js";
 import type { StructuredLogger } from "../base/log.js";
 import type { EventHub } from "../handlers/dispatch/event-hub.js";
@@ -106,4 +107,6 @@ export interface AgentContext extends AgentEmbeddingOptions, AgentResources, Int
   readonly lbComponent: LbComponent;
   /** Runs garbage collection while the agent is idle. Undefined if the agent is embedded in another program. */
   readonly idleGc: IdleGcScheduler | undefined;
+  /** Matches the addresses that the agent gossips with, whether or not they belong to members. */
+  readonly isGossipTrusted: IpMatcher;
 }

@@ -33,7 +33,7 @@ import { monotonicNow, SerfDriver } from "./net/sockets/driver.js";
 import { generateNonce } from "./net/sockets/nonce.js";
 import { openGossipSockets } from "./net/sockets/sockets.js";
 import { GossipSourceFilter } from "./net/trust/gossip-source-filter.js";
-import { findAddressRefusal } from "./net/trust/trusted-networks.js";
+import { createGossipTrustMatcher, findAddressRefusal } from "./net/trust/trusted-networks.js";
 import { buildSerfConfig } from "./preflight/startup-config.js";
 import { createBuiltinQueryHandler } from "./queries/builtin-queries.js";
 import { createIntrospectionServices } from "./queries/introspection.js";
@@ -201,7 +201,13 @@ export function createAgentContext(
       driver.dispatch((at) => serf.join(at, targets, replay, resolve));
     });
   };
-  const join = createJoinFunction({ log, bindPort: bound.port, contact });
+  const isGossipTrusted = createGossipTrustMatcher(settings);
+  const join = createJoinFunction({
+    log,
+    bindPort: bound.port,
+    contact,
+    isTrusted: isGossipTrusted,
+  });
 
   return {
     ...host,
@@ -212,6 +218,7 @@ export function createAgentContext(
     driver,
     loop,
     starvation: node.starvation,
+    isGossipTrusted,
     tags,
     flushMemberFiles: node.flushMemberFiles,
     coordinates: !settings.disableCoordinates,

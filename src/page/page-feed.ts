@@ -138,7 +138,10 @@ export class AgentEventStreamClient {
       requestTimeout,
     );
     try {
-      const response = await fetch(toAgentUrl("v1/events"), { signal: stream.signal, cache: "no-store" });
+      const response = await fetch(toAgentUrl("v1/events"), {
+        signal: stream.signal,
+        cache: "no-store",
+      });
       if (!response.ok || response.body === null) throw await toResponseError(response);
       const reader = new EventStreamReader();
       const decoder = new TextDecoder();
@@ -252,7 +255,11 @@ export class AgentEventStreamClient {
   async #get<Body>(path: string, { signal }: AbortController): Promise<Body> {
     const timeoutSignal = AbortSignal.any([signal, AbortSignal.timeout(requestTimeout)]);
     const headers = { [statusPageHeader]: "1" };
-    const response = await fetch(toAgentUrl(path), { headers, signal: timeoutSignal, cache: "no-store" });
+    const response = await fetch(toAgentUrl(path), {
+      headers,
+      signal: timeoutSignal,
+      cache: "no-store",
+    });
     if (!response.ok) throw await toResponseError(response);
     // The Date header is truncated to whole seconds, so add half a second to cancel the average
     // error.

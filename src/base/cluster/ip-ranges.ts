@@ -7,6 +7,8 @@ export interface IpRange {
   readonly bits: number;
 }
 
+export type IpMatcher = (ip: Bytes) => boolean;
+
 export const isLoopbackIp = createRangeMatcher("127.0.0.0/8 ::1/128");
 export const isLinkLocalIp = createRangeMatcher("169.254.0.0/16 fe80::/10");
 /** Matches the private ranges of RFC 1918, RFC 6598 and RFC 4193. */
@@ -40,7 +42,7 @@ export function isUnspecifiedIp(ip: Bytes): boolean {
 }
 
 /** Creates a predicate that matches a space-separated list of CIDR ranges. */
-export function createRangeMatcher(networks: string): (ip: Bytes) => boolean {
+export function createRangeMatcher(networks: string): IpMatcher {
   const ranges = networks.split(" ").map(parseIpRange);
   return (ip) => isIpInRanges(ranges, ip);
 }

@@ -9,6 +9,7 @@ import {
   resolveBindAddress,
   splitHostAndRequiredPort,
 } from "../../agent/net/sockets/addresses.js";
+import { createGossipTrustMatcher } from "../../agent/net/trust/trusted-networks.js";
 import { checkConfig } from "../../agent/preflight/config-check.js";
 import { formatIp } from "../../base/cluster/address.js";
 import { groupBy } from "../../base/collections.js";
@@ -134,6 +135,7 @@ async function summarizeAgentConfig(
   // Errors are ignored here because `checkConfig` has already reported them.
   const bind = await resolveBindAddress(settings).catch(ignoreOperatorError);
   const keyring = runIgnoringOperatorError(() => loadKeyring(settings));
+  const isTrusted = runIgnoringOperatorError(() => createGossipTrustMatcher(settings));
   const isDefault = origins.rpcAddr.kind === "default";
   const rpc = isDefault
     ? undefined
@@ -158,7 +160,7 @@ async function summarizeAgentConfig(
     encrypted: keyring !== undefined,
     lb: await loadLbConfig(config).catch(ignoreOperatorError),
     parseHandlers: parseConfiguredHandlers,
-    probeSeeds: () => probeSeeds(seeds, { bound, advertised: bound }, keyring),
+    probeSeeds: () => probeSeeds(seeds, { bound, advertised: bound }, keyring, isTrusted),
   };
 }
 

@@ -1,3 +1,4 @@
+import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { describe, expect, onTestFailed, onTestFinished, test } from "vitest";
 import { runCli } from "../../support/agent/agents.js";
 import { agentCommands } from "../../support/harness/agent-process.js";
@@ -46,6 +47,14 @@ class Site {
   log = (name) => this.agents[name].combinedOutput;
   run = (name, script) => runOn(this.host(name), ["sh", "-ec", script]);
 
+  /** Gives a host its own /etc/hosts, which `ip netns exec` mounts. */
+  setHosts(name, text) {
+    const directory = `/etc/netns/${this.host(name).within.at(-1)}`;
+    mkdirSync(directory, { recursive: true });
+    onTestFinished(() => rmSync(directory, { recursive: true }));
+    writeFileSync(`${directory}/hosts`, text);
+  }
+
   async start(kind, name, ...flags) {
     const program = kind === "previous" ? getPreviousCommand() : agentCommands[kind];
     const command = [...program, "agent", `-node=${name}`, ...flags];
@@ -91,6 +100,25 @@ describe.skipIf(shouldSkip)("gossip without a key", () => {
     await site.start("gossipd", "web", `-join=${privateIp("lb")}`);
     await expect.poll(() => site.alive("lb")).toEqual(["lb", "web"]);
   });
+
+  test.for(["-join=seed", "-retry-join=seed"])(
+    "%s is not refused if the name has a private and a global IPv6 address",
+    async (flag) => {
+      const site = new Site("lb", "web");
+      site.run("lb", "ip addr flush dev eth0; ip addr add 2001:db8::1/64 dev eth1 nodad");
+      site.run("web", "ip addr flush dev eth0; ip addr add 2001:db8::2/64 dev eth1 nodad");
+      site.setHosts("web", `${privateIp("lb")} seed\n2001:db8::1 seed\n`);
+      await site.start("gossipd", "lb");
+      await site.start("gossipd", "web", flag);
+      await expect.poll(() => site.alive("lb")).toEqual(["lb", "web"]);
+      for (const flags of [[], [flag]]) {
+        const { output } = await site.cli("gossipd", "web", "doctor", "-verbose", ...flags);
+        expect(output).toContain(`an agent responds at ${privateIp("lb")}`);
+        expect(output).not.toContain("trusted_networks");
+      }
+      expect(site.log("lb") + site.log("web")).not.toMatch(remedy);
+    },
+  );
 
   test("doctor says that a seed refuses this host, and names the remedy", async () => {
     const site = new Site("lb");

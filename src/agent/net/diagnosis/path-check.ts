@@ -1,4 +1,5 @@
 import type { Address } from "../../../base/cluster/address.js";
+import type { IpMatcher } from "../../../base/cluster/ip-ranges.js";
 import { getErrorMessage } from "../../../base/errors.js";
 import { lazyImport } from "../../../base/lazy-import.js";
 import type { LogFields, StructuredLogger } from "../../../base/log.js";
@@ -66,6 +67,7 @@ export function createPathProber(
   local: LocalAddresses,
   keyring: Keyring | undefined,
   getSeeds: () => readonly string[],
+  isTrusted?: IpMatcher,
 ): PathProber {
   return {
     async probePeer(address) {
@@ -74,7 +76,7 @@ export function createPathProber(
     },
     async probeSeeds() {
       const { probeSeeds } = await lazyImport(() => import("./seed-probe.js"));
-      return await probeSeeds(getSeeds(), local, keyring);
+      return await probeSeeds(getSeeds(), local, keyring, isTrusted);
     },
   };
 }

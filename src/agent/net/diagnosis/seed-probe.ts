@@ -1,4 +1,5 @@
 import { formatIp } from "../../../base/cluster/address.js";
+import type { IpMatcher } from "../../../base/cluster/ip-ranges.js";
 import { type Millis, seconds } from "../../../base/units.js";
 import type { SeedProbe } from "../../../observe/reachability.js";
 import { raceTimeout } from "../../../system/timers.js";
@@ -20,18 +21,23 @@ export function probeSeeds(
   seeds: readonly string[],
   local: LocalAddresses,
   keyring: Keyring | undefined,
+  isTrusted?: IpMatcher,
 ): Promise<SeedProbe[]> {
   const sample = [...new Set(seeds)].filter((seed) => parseSeedCommand(seed) === undefined);
-  return Promise.all(sample.slice(0, maxSeeds).map((seed) => probeSeed(seed, local, keyring)));
+  return Promise.all(
+    sample.slice(0, maxSeeds).map((seed) => probeSeed(seed, local, keyring, isTrusted)),
+  );
 }
 
 async function probeSeed(
   seed: string,
   local: LocalAddresses,
   keyring: Keyring | undefined,
+  isTrusted: IpMatcher | undefined,
 ): Promise<SeedProbe> {
   const { failures = [`Failed to resolve ${seed}: timed out`], targets = [] } =
-    (await raceTimeout(lookupTimeout, resolveJoinTargets([seed], local.bound.port))) ?? {};
+    (await raceTimeout(lookupTimeout, resolveJoinTargets([seed], local.bound.port, isTrusted))) ??
+    {};
   const probes = targets.slice(0, maxAddresses).map(async (address) => {
     const path = await diagnosePath(address, local, keyring);
     const plaintext =

@@ -6,8 +6,9 @@ import {
   formatIp,
   isSameIp,
   parseIp,
+  unmapIpv4,
 } from "../../../base/cluster/address.js";
-import { isLoopbackIp, isUnspecifiedIp } from "../../../base/cluster/ip-ranges.js";
+import { type IpMatcher, isLoopbackIp, isUnspecifiedIp } from "../../../base/cluster/ip-ranges.js";
 import {
   asOperatorErrorOrRethrow,
   OperatorError,
@@ -42,6 +43,8 @@ export interface JoinFunctionDeps {
   readonly log: StructuredLogger;
   /** The default port for addresses without one. */
   readonly bindPort: number;
+  /** Matches the addresses that the agent gossips with. The default matches all. */
+  readonly isTrusted?: IpMatcher;
   /**
    * Performs a push/pull with each target. Rejects with `OperatorError` if the agent is leaving.
    */
@@ -53,12 +56,12 @@ export interface JoinFunctionDeps {
  * address is contacted as soon as it resolves, so that a slow DNS lookup does not delay the others.
  * The function rejects with `OperatorError` if the agent is leaving.
  */
-export function createJoinFunction({ bindPort, contact, log }: JoinFunctionDeps) {
+export function createJoinFunction({ bindPort, contact, isTrusted, log }: JoinFunctionDeps) {
   return async (addresses: readonly string[], replay: boolean): Promise<JoinOutcome> => {
     log.info({}, `joining: [${addresses.join(" ")}] replay: ${replay}`);
     const tried = new Set<string>();
     const joins = addresses.map(async (text) => {
-      const resolved = await resolveJoinTargets([text], bindPort);
+      const resolved = await resolveJoinTargets([text], bindPort, isTrusted);
       const targets = resolved.targets.filter((address) => !tried.has(formatAddress(address)));
       for (const address of targets) tried.add(formatAddress(address));
       return { unresolved: resolved.failures, ...(await contact(targets, replay)) };
@@ -90,10 +93,14 @@ export function formatErrorList(failures: readonly string[]): string {
  * port defaults to `defaultPort`, the agent's bind port. Returns the distinct targets in order and
  * one message per address that failed to resolve.
  */
-export async function resolveJoinTargets(addresses: readonly string[], defaultPort: number) {
+export async function resolveJoinTargets(
+  addresses: readonly string[],
+  defaultPort: number,
+  isTrusted?: IpMatcher,
+) {
   const failures: string[] = [];
   const lookups = addresses.map((text) =>
-    resolveJoinTarget(text, defaultPort).catch((error: unknown) => {
+    resolveJoinTarget(text, defaultPort, isTrusted).catch((error: unknown) => {
       failures.push(asOperatorErrorOrRethrow(error).message);
       return [];
     }),
@@ -107,13 +114,17 @@ export async function resolveJoinTargets(addresses: readonly string[], defaultPo
  * Resolves one address to its targets. A name that starts with `_` or `dnssrv+` is resolved through
  * SRV records. Throws {@link OperatorError} if resolution fails.
  */
-export function resolveJoinTarget(text: string, defaultPort: number): Promise<Address[]> {
+export function resolveJoinTarget(
+  text: string,
+  defaultPort: number,
+  isTrusted?: IpMatcher,
+): Promise<Address[]> {
   return withErrorPrefixAsync(`Failed to resolve ${text}`, async () => {
     const service = parseSrvName(text);
-    if (service !== undefined) return await resolveService(service);
+    if (service !== undefined) return await resolveService(service, isTrusted);
     const { host, port } = parseJoinTarget(text, defaultPort);
     const ip = parseHostIp(host);
-    const ips = ip === undefined ? await lookupHost(host) : [ip];
+    const ips = ip === undefined ? await lookupSeed(host, isTrusted) : [ip];
     return ips.map((resolvedIp) => ({ ip: resolvedIp, port }));
   });
 }
@@ -133,11 +144,11 @@ export function parseSrvName(text: string): string | undefined {
  * Resolves an SRV name to targets in priority order. Hosts that fail to resolve are skipped unless
  * all of them fail.
  */
-async function resolveService(service: string): Promise<Address[]> {
+async function resolveService(service: string, isTrusted?: IpMatcher): Promise<Address[]> {
   const records = await lookupSrv(service);
   const results = await Promise.allSettled(
     records.map(async ({ name, port }) => {
-      const ips = await lookupHost(name);
+      const ips = await lookupSeed(name, isTrusted);
       return ips.map((ip) => ({ ip, port }));
     }),
   );
@@ -145,6 +156,17 @@ async function resolveService(service: string): Promise<Address[]> {
   const [failed] = results.filter((result) => result.status === "rejected");
   if (targets.length === 0 && failed !== undefined) throw failed.reason;
   return targets;
+}
+
+/**
+ * Resolves a seed's name, without its untrusted IPv6 addresses if it also has a trusted address. On a
+ * dual-stack network, those are the global addresses of the same private hosts. The seed would refuse
+ * every attempt there, and both agents of a healthy cluster would keep warning about it.
+ */
+async function lookupSeed(host: string, isTrusted?: IpMatcher): Promise<readonly Bytes[]> {
+  const ips = await lookupHost(host);
+  if (isTrusted === undefined || !ips.some(isTrusted)) return ips;
+  return ips.filter((ip) => isTrusted(ip) || unmapIpv4(ip).length === 4);
 }
 
 /**

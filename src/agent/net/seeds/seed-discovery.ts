@@ -1,4 +1,5 @@
 import type { Address } from "../../../base/cluster/address.js";
+import type { IpMatcher } from "../../../base/cluster/ip-ranges.js";
 import { asOperatorErrorOrRethrow, OperatorError } from "../../../base/errors.js";
 import type { StructuredLogger } from "../../../base/log.js";
 import { type Millis, seconds } from "../../../base/units.js";
@@ -41,6 +42,7 @@ export interface SeedDiscoveryDeps {
     /** Resolves when the agent has chosen the address that it advertises to these seeds. */
     prepareJoin(seeds: readonly Address[]): Promise<void>;
   };
+  readonly isGossipTrusted: IpMatcher;
   readonly mdns: Pick<MdnsComponent, "find">;
   /** Called when a seed has responded and all others have been tried once. */
   readonly recordContact: () => void;
@@ -77,11 +79,11 @@ export function startSeedDiscovery(context: SeedDiscoveryDeps): void {
     },
   });
   const required = retryJoin.map((text) =>
-    createSource(text, () => resolveRetryJoinEntry(text, port)),
+    createSource(text, () => resolveRetryJoinEntry(text, port, context.isGossipTrusted)),
   );
   const optional = startJoin.map(
     (text): SeedSource => ({
-      ...createSource(text, () => resolveJoinTarget(text, port)),
+      ...createSource(text, () => resolveJoinTarget(text, port, context.isGossipTrusted)),
       wasTried: true,
     }),
   );
@@ -104,12 +106,17 @@ export function startSeedDiscovery(context: SeedDiscoveryDeps): void {
  * Resolves one `-retry-join` entry, which may be an `exec=` command. Commands are only accepted
  * here, so that RPC clients cannot run them through `join`.
  */
-export async function resolveRetryJoinEntry(text: string, defaultPort: number): Promise<Address[]> {
+export async function resolveRetryJoinEntry(
+  text: string,
+  defaultPort: number,
+  isTrusted?: IpMatcher,
+): Promise<Address[]> {
   const command = parseSeedCommand(text);
-  if (command === undefined) return await resolveJoinTarget(text, defaultPort);
+  if (command === undefined) return await resolveJoinTarget(text, defaultPort, isTrusted);
   const { failures, targets } = await resolveJoinTargets(
     await runSeedCommand(command),
     defaultPort,
+    isTrusted,
   );
   if (targets.length === 0 && failures.length > 0) throw new OperatorError(failures.join("; "));
   return targets;

@@ -1,4 +1,5 @@
 import { type Address, formatAddress, formatIp } from "../../../base/cluster/address.js";
+import type { IpMatcher } from "../../../base/cluster/ip-ranges.js";
 import type { Member } from "../../../base/cluster/member.js";
 import type { StructuredLogger } from "../../../base/log.js";
 import { TokenBucket } from "../../../base/time/token-bucket.js";
@@ -7,7 +8,6 @@ import type { SourceFilter } from "../../../swim/host.js";
 import {
   createGossipTrustMatcher,
   findAddressRefusal,
-  type IpMatcher,
   type TrustSettings,
 } from "./trusted-networks.js";
 

@@ -1,5 +1,10 @@
 import { formatIp } from "../../../base/cluster/address.js";
-import { isIpInRanges, isPublicIp, parseIpRange } from "../../../base/cluster/ip-ranges.js";
+import {
+  type IpMatcher,
+  isIpInRanges,
+  isPublicIp,
+  parseIpRange,
+} from "../../../base/cluster/ip-ranges.js";
 import { OperatorError, withErrorPrefix } from "../../../base/errors.js";
 import type { Bytes } from "../../../base/units.js";
 
@@ -9,8 +14,6 @@ export interface TrustSettings {
   readonly keyringFile: string;
   readonly trustedNetworks: readonly string[];
 }
-
-export type IpMatcher = (ip: Bytes) => boolean;
 
 /**
  * Matches the addresses that may connect without a key or a token. The host's own public subnet is
