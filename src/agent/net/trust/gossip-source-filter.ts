@@ -2,9 +2,9 @@ import { type Address, formatAddress, formatIp } from "../../../base/cluster/add
 import type { IpMatcher } from "../../../base/cluster/ip-ranges.js";
 import type { Member } from "../../../base/cluster/member.js";
 import type { StructuredLogger } from "../../../base/log.js";
-import { TokenBucket } from "../../../base/time/token-bucket.js";
-import { type Instant, minutes } from "../../../base/units.js";
+import type { Instant } from "../../../base/units.js";
 import type { SourceFilter } from "../../../swim/host.js";
+import { RefusalWarningLimiter } from "./refusal-warning-limiter.js";
 import {
   createGossipTrustMatcher,
   findAddressRefusal,
@@ -17,9 +17,6 @@ export interface GossipSourceFilterDeps {
   readonly getLocalAddress: () => Address;
   readonly listMembers: () => readonly Member[];
 }
-
-/** Allows a burst of five warnings, and then one every ten minutes. */
-const createWarningBudget = (): TokenBucket => new TokenBucket(1, minutes(10), 5);
 
 /**
  * Admits gossip only from trusted networks and from members, unless a key is enforced. This is an
@@ -41,8 +38,8 @@ export class GossipSourceFilter implements SourceFilter {
   readonly #deps: GossipSourceFilterDeps;
   readonly #isTrusted: IpMatcher;
   // Separate budgets keep a port scanner from suppressing the warnings about this agent's own joins.
-  readonly #inboundWarnings = createWarningBudget();
-  readonly #outboundWarnings = createWarningBudget();
+  readonly #inboundWarnings = new RefusalWarningLimiter();
+  readonly #outboundWarnings = new RefusalWarningLimiter();
   /** The IP addresses of the members that have not left. Invalidated by every membership change. */
   #memberIps: ReadonlySet<string> | undefined;
 
@@ -60,11 +57,11 @@ export class GossipSourceFilter implements SourceFilter {
     if (this.#isTrusted(ip)) return true;
     const from = formatIp(ip);
     if (this.#isMemberIp(from)) return true;
-    this.#warn(
-      this.#inboundWarnings,
-      { from },
-      "refused gossip from a public address; if that host belongs to the cluster, give every member the same encryption key, or add its address to trusted_networks",
-    );
+    if (this.#inboundWarnings.tryReport(this.#deps.now(), from))
+      this.#deps.log.warn(
+        { from },
+        "refused gossip from a public address; if that host belongs to the cluster, give every member the same encryption key, or add its address to trusted_networks",
+      );
     return false;
   }
 
@@ -77,18 +74,16 @@ export class GossipSourceFilter implements SourceFilter {
     const refusal = findAddressRefusal(this.#settings, this.#deps.getLocalAddress().ip);
     if (refusal === undefined) return undefined;
     // Only the failures of the initial join are logged elsewhere.
-    this.#warn(
-      this.#outboundWarnings,
-      { address: formatAddress(target) },
+    this.#warnAboutPeer(
+      target,
       "not joining a public address; give every member the same encryption key, or list the addresses of all members in trusted_networks",
     );
     return refusal;
   }
 
   onRefusedBy(peer: Address): void {
-    this.#warn(
-      this.#outboundWarnings,
-      { address: formatAddress(peer) },
+    this.#warnAboutPeer(
+      peer,
       "another agent refuses gossip from this host's public address; give every member the same encryption key, or add this host's address to that agent's trusted_networks",
     );
   }
@@ -104,7 +99,9 @@ export class GossipSourceFilter implements SourceFilter {
     return this.#memberIps.has(ip);
   }
 
-  #warn(budget: TokenBucket, fields: Record<string, string>, message: string): void {
-    if (budget.tryConsume(this.#deps.now(), 1)) this.#deps.log.warn(fields, message);
+  #warnAboutPeer(peer: Address, message: string): void {
+    const { log, now } = this.#deps;
+    const address = formatAddress(peer);
+    if (this.#outboundWarnings.tryReport(now(), address)) log.warn({ address }, message);
   }
 }

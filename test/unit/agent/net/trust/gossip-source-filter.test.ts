@@ -69,11 +69,20 @@ test.for([
 
 test("limits the warnings about strangers without suppressing those about its own refusal", () => {
   const { filter, state, warnings } = createFilter();
-  for (let count = 0; count < 100; count += 1) filter.admits(stranger);
+  for (let count = 0; count < 100; count += 1) filter.admits(at(`198.51.100.${count}`));
   expect(warnings()).toHaveLength(5);
   filter.onRefusedBy(stranger);
   expect(warnings().at(-1)).toMatch(/^another agent refuses gossip.*trusted_networks/);
   state.now = minutes(10);
   filter.admits(stranger);
   expect(warnings()).toHaveLength(7);
+});
+
+test("reports a host that keeps retrying once an hour, and still reports the next host", () => {
+  const { filter, state, warnings } = createFilter();
+  for (; state.now < minutes(60); state.now += minutes(1)) filter.admits(stranger);
+  expect(warnings()).toHaveLength(1);
+  filter.admits(stranger);
+  filter.admits(at("203.0.113.10"));
+  expect(warnings()).toHaveLength(3);
 });
