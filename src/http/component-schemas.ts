@@ -57,6 +57,9 @@ export const lbCommandSchema = json.component(
     node: optionalText.describe(
       "For the `drain`, `forgive`, `override` and `prefer` commands, the name of the target member.",
     ),
+    keepsRequests: json.boolean.optional.describe(
+      "For the `drain` command, whether requests in flight stay open past the deadline.",
+    ),
     stopping: json.boolean.optional.describe(
       "Accepted with the `drain` command for compatibility, and ignored.",
     ),

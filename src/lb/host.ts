@@ -35,6 +35,8 @@ export interface LoadBalancerDeps {
 export interface DrainRequest {
   readonly node: string;
   readonly deadline: Instant;
+  /** Leaves requests in flight open past the deadline, because the stopping application ends them. */
+  readonly keepsRequests?: boolean | undefined;
 }
 
 /** An operator command for one balancer. */

@@ -25,6 +25,9 @@ import { monotonicNow, type SerfDriver } from "../net/sockets/driver.js";
 import type { LbComponent } from "./lb-component.js";
 import { type DrainOutcome, judgeDrain, mayNeedLongerDrain } from "./stop-report.js";
 
+/** Leaves an application time for its clean-up within Docker's grace period of 10 s. */
+const defaultDrainTimeout: Millis = seconds(6);
+
 /**
  * How long to wait after `drain_timeout` for the balancers to confirm that they have closed the
  * remaining connections. It is short, so that a leave fits in Docker's 10 s grace period.
@@ -81,7 +84,7 @@ export class DrainCoordinator {
   /** Resolves when all balancers have removed the member, or after `drain_timeout`. */
   async start(): Promise<void> {
     const { app, liveSettings, log } = this.#context;
-    const timeout = liveSettings.settings.drainTimeout;
+    const timeout = liveSettings.settings.drainTimeout ?? defaultDrainTimeout;
     // A member with a supervised application advertises `draining` even if there are no balancers.
     if (app !== undefined) this.#setDrainingTag();
     if (timeout <= 0) return;
@@ -202,9 +205,13 @@ export class DrainCoordinator {
 
   async #waitForAcks(timeout: Millis): Promise<readonly BalancerDrainAck[]> {
     const { waitForShutdownDrain } = await this.#acknowledgement;
-    const { serf } = this.#context;
+    const { app, liveSettings, serf } = this.#context;
+    // Without gossipd, an application could finish its requests after the stop signal. Only an
+    // operator's own deadline takes that from it.
+    const keepsRequests = app !== undefined && liveSettings.settings.drainTimeout === undefined;
+    const node = serf.local.name;
     return await waitForShutdownDrain(
-      { node: serf.local.name, target: "out", timeout, closeTimeout, isStopping: true },
+      { node, target: "out", timeout, closeTimeout, isStopping: true, keepsRequests },
       {
         memberCount: serf.members().filter(({ status }) => status === "alive").length,
         now: monotonicNow,

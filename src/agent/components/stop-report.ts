@@ -52,7 +52,7 @@ export function logStopReport(
 }
 
 /**
- * At the deadline, the built-in balancer closes the requests and a handler pool leaves them open.
+ * At the deadline, the built-in balancer may close the requests, and a handler pool leaves them open.
  * Requests to a server that is still in rotation do not count, because no timeout would end them.
  */
 function hadOpenRequests({ closed = 0, inUse, state }: BalancerDrainAck): boolean {

@@ -114,9 +114,11 @@ function onByDefault(key: string, flag: string) {
   return toggle({ flag, key, default: true, negated: true });
 }
 
-/** Declares a boolean that differs from both true and false while it is not set. */
-function toggleWithoutDefault(flag: string, help: string) {
-  return { ...toggle({ flag }).help(help), default: undefined };
+/** Marks a setting that behaves differently from each of its values while it is not set. */
+function withoutDefault<Spec extends object>(
+  spec: Spec,
+): Omit<Spec, "default"> & { default: undefined } {
+  return { ...spec, default: undefined };
 }
 
 /**
@@ -310,8 +312,10 @@ const agentSettings = {
   skipLeaveOnInterrupt: optIn({ reloadable: true, library: false }).help(
     "Whether to skip the graceful leave and exit immediately on SIGINT (default false).",
   ),
-  drainTimeout: limit({ flag: "drain-timeout DURATION", default: 6_000, reloadable: true }).help(
-    'Maximum time for load balancers to drain this member before it leaves (default 6s). A value of 0 disables draining. After this time, a handler pool leaves requests in flight open. With -lb, the balancer closes the remaining connections then, or after the pool\'s drain_limit if it is set. Any member that has the "balancer" tag is treated as a load balancer. Not available in Serf.',
+  drainTimeout: withoutDefault(
+    limit({ flag: "drain-timeout DURATION", reloadable: true }).help(
+      'Maximum time for load balancers to drain this member before it leaves (default 6s). A value of 0 disables draining. After this time, a handler pool leaves requests in flight open. So does -lb for an application under "gossipd run", unless you set this option. Otherwise, -lb closes the remaining connections then. A pool\'s drain_limit takes precedence. Any member that has the "balancer" tag is treated as a load balancer. Not available in Serf.',
+    ),
   ),
   reconnectInterval: duration({ default: 30_000 }).help(
     "Interval between attempts to reconnect to failed members (default 30s).",
@@ -413,9 +417,10 @@ const runSettings = {
   stopSignal: token({ flag: "stop-signal SIGNAL" }).help(
     "Signal used to stop the application, specified by name or number. By default, the application gets the signal that stopped the agent, or TERM after gossipd leave. If the agent itself receives this signal, it starts a graceful shutdown, as it does for TERM and INT.",
   ),
-  stopMainOnly: toggleWithoutDefault(
-    "stop-main-only",
-    "Whether the stop signal goes only to the application's main process (true) or to its whole process group (false). By default, it goes only to a main process that handles it, and otherwise to the group. Processes that outlive the main process get TERM.",
+  stopMainOnly: withoutDefault(
+    toggle({ flag: "stop-main-only" }).help(
+      "Whether the stop signal goes only to the application's main process (true) or to its whole process group (false). By default, it goes only to a main process that handles it, and otherwise to the group. Processes that outlive the main process get TERM.",
+    ),
   ),
   stopDelay: limit({ flag: "stop-delay DURATION" }).help(
     "Minimum time that the member remains in the draining state before the stop signal is sent (default 0). Use it for clients that gossipd cannot wait for, such as those that find servers through DNS and cache the answer. It does not help a proxy that is updated by a member-leave handler, because the member leaves only after the stop signal. Set -handler-pool on the proxy's agent instead.",
@@ -501,8 +506,9 @@ export function toRedactedConfigValue(
   value: unknown,
 ): unknown {
   if (secret === true && value !== "") return "(hidden)";
+  if (value === undefined) return null;
   if (kind === "duration" || kind === "limit") return formatDuration(value as number);
-  return value instanceof Map ? Object.fromEntries(value) : (value ?? null);
+  return value instanceof Map ? Object.fromEntries(value) : value;
 }
 
 function toSnakeCase(name: string): string {

@@ -144,7 +144,7 @@ export class BalancerAckTracker {
  * Balancers that fail or leave during the wait are dropped, and balancers that join are included.
  */
 export async function waitForBalancerDrainAcks(
-  { node, target, timeout, closeTimeout, isStopping = false }: DrainWait,
+  { node, target, timeout, closeTimeout, isStopping = false, keepsRequests = false }: DrainWait,
   cluster: BalancerDrainAckDeps,
   onChange: (state: readonly BalancerDrainAck[]) => void = () => {},
 ): Promise<readonly BalancerDrainAck[]> {
@@ -169,7 +169,7 @@ export async function waitForBalancerDrainAcks(
     members = (await cluster.balancers()).filter(({ tags }) => listBalancerNames(tags).length > 0);
     tracker.retain(members.map(({ name }) => name));
     const pending = listPending();
-    const isFutile = isStopping && pending.every(hasLeftRequestsOpen);
+    const isFutile = isStopping && pending.every((ack) => hasLeftRequestsOpen(ack, keepsRequests));
     const isClosing = target === "out" && pending.every(willCloseConnections) && !isFutile;
     const remaining = deadline + (isClosing ? closeTimeout : 0) - queriedAt;
     if (pending.length === 0 || remaining <= 0) return reportChanges();
@@ -182,7 +182,7 @@ export async function waitForBalancerDrainAcks(
     );
     if (target === "out" && uninformed.length > 0) {
       const { accepted } = await sendDrainDeadline(
-        { node, deadline },
+        { node, deadline, keepsRequests },
         listMembers(uninformed),
         cluster,
       );
@@ -231,12 +231,17 @@ export async function announceDrainDeadline(
  * as the node name.
  */
 async function sendDrainDeadline(
-  { node, deadline }: DrainRequest,
+  { node, deadline, keepsRequests }: DrainRequest,
   awaited: readonly string[],
   cluster: BalancerDrainAckDeps,
 ): Promise<{ readonly accepted: readonly string[]; readonly isRefused: boolean }> {
   const timeLeft = Math.max(0, Math.round(deadline - cluster.now()));
-  const command: WireLbCommand = { kind: "drain", node, for: `${timeLeft}ms` };
+  const command: WireLbCommand = {
+    kind: "drain",
+    node,
+    for: `${timeLeft}ms`,
+    ...(keepsRequests && { keepsRequests }),
+  };
   const query = createDrainQuery("lb-order", JSON.stringify(command), awaited, queryTimeout);
   const accepted: string[] = [];
   let isRefused = false;
@@ -270,10 +275,13 @@ function willCloseConnections({ hasDeadline, state }: BalancerDrainAck): boolean
 
 /**
  * A handler pool closes only idle clients. With open requests, all that follows its deadline is the
- * warning that names what is still connected.
+ * warning that names what is still connected. The built-in balancer leaves requests open if asked to.
  */
-function hasLeftRequestsOpen({ balancer, inUse, warning }: BalancerDrainAck): boolean {
-  return balancer === handlerBalancerName && inUse > 0 && warning !== undefined;
+function hasLeftRequestsOpen(
+  { balancer, inUse, warning }: BalancerDrainAck,
+  keepsRequests: boolean,
+): boolean {
+  return inUse > 0 && (balancer === handlerBalancerName ? warning !== undefined : keepsRequests);
 }
 
 function listMembers(acks: readonly BalancerDrainAck[]): readonly string[] {

@@ -321,7 +321,9 @@ export function parseLbCommand(text: string, now: Instant): LbCommand {
     case "accept":
       return { kind, ...read({ balancer, pool: nameField.optional }) };
     case "drain": {
-      const { for: timeLeft, ...target } = read({ balancer, node: nameField, for: durationField });
+      const keepsRequests = json.boolean.optional;
+      const fields = { balancer, node: nameField, for: durationField, keepsRequests };
+      const { for: timeLeft, ...target } = read(fields);
       return { kind, ...target, deadline: now + Math.max(0, timeLeft) };
     }
     case "forgive":

@@ -1,5 +1,5 @@
 import { setLruEntry } from "../../base/collections.js";
-import type { Instant } from "../../base/units.js";
+import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { getDrainLimit, type PoolConfig } from "../config/config.js";
 import type { DrainRequest } from "../host.js";
 import { type DesiredState, receivesTraffic } from "../model/desired-state.js";
@@ -17,6 +17,9 @@ const maxDrains = 10_000;
  * requests in flight.
  */
 const reloadWaitShare = 0.1;
+
+/** Bounds the requests that a drain leaves open, in case the application never ends them. */
+const keptRequestsLimit: Millis = seconds(3_600);
 
 /** Stores the deadline that was requested for each node's drain, and the result of enforcing it. */
 export class DrainDeadlines {
@@ -60,7 +63,8 @@ export class DrainDeadlines {
    * the pool's requests may need that time, so a shorter drain fails rather than cutting them off.
    * That does not apply if the server `hasOnlyClients`, that is, old workers' clients but no request.
    * A deadline that had already passed at `removedAt` is ignored. Its command has failed, and
-   * enforcing it would close requests that have only just started.
+   * enforcing it would close requests that have only just started. A drain that `keepsRequests` acts
+   * as a long `drain_limit`.
    */
   closeAt(
     node: string | undefined,
@@ -68,7 +72,9 @@ export class DrainDeadlines {
     pool: PoolConfig,
     hasOnlyClients: boolean,
   ): Instant {
-    const deadline = this.#requests.get(node)?.deadline;
+    const { deadline, keepsRequests } = this.#requests.get(node) ?? {};
+    if (keepsRequests && pool.drainLimit === undefined && !hasOnlyClients)
+      return removedAt + keptRequestsLimit;
     const limit = removedAt + getDrainLimit(pool);
     if (deadline === undefined || deadline < removedAt) return limit;
     if (pool.drainLimit === undefined) return deadline;

@@ -24,10 +24,11 @@ interface Scenario {
   readonly order?: (payload: string, now: Instant) => string | undefined;
   readonly wanted?: DrainTargetState;
   readonly isStopping?: boolean;
+  readonly keepsRequests?: boolean;
 }
 
 /** Runs the scenario to completion in virtual time. Each response takes 50 ms. */
-async function runScenario({ members, respond, order, wanted = "out", isStopping }: Scenario) {
+async function runScenario({ members, respond, order, wanted = "out", ...options }: Scenario) {
   let now: Instant = 1_000;
   const queryTimes: Instant[] = [];
   const updates: string[] = [];
@@ -56,7 +57,7 @@ async function runScenario({ members, respond, order, wanted = "out", isStopping
       }
     },
   };
-  const wait = { node: "web1", target: wanted, timeout: 10_000, closeTimeout: 3_000, isStopping };
+  const wait = { node: "web1", target: wanted, timeout: 10_000, closeTimeout: 3_000, ...options };
   const acks = await waitForBalancerDrainAcks(wait, cluster, (state) =>
     updates.push(state.map(formatAck).join(" ")),
   );
@@ -229,6 +230,22 @@ describe("waitForBalancerDrainAcks: deadlines", () => {
       expect(warnings).toEqual([warning]);
     },
   );
+
+  test("asks the balancer to keep the requests, and does not wait for it to close them", async () => {
+    const orders: unknown[] = [];
+    const { took } = await runScenario({
+      isStopping: true,
+      keepsRequests: true,
+      members: singleBalancer,
+      respond: () => lineWith("draining", { inUse: 1, hasDeadline: orders.length > 0 }),
+      order: (payload) => {
+        orders.push(JSON.parse(payload));
+        return "edge: drain deadline set";
+      },
+    });
+    expect(orders).toEqual([{ kind: "drain", node: "web1", for: "9950ms", keepsRequests: true }]);
+    expect(took).toBe(10_000);
+  });
 });
 
 describe("waitForBalancerDrainAcks: returning to rotation", () => {
