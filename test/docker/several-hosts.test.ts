@@ -44,6 +44,11 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
     // With cgroup v2, an engine below another one gets no controllers.
     site.edit("compose.yaml", /^ +(cpus|mem_limit):.*\n/gm, "");
     await site.project.compose("build", "--quiet");
+    // A host that has run the one-host site still has its tags.
+    for (const tag of ["current", "previous"]) {
+      const name = `${site.project.name}-web:${tag}`;
+      await runOn(second, `tar -c -T /dev/null | docker import - ${name}`);
+    }
   });
 
   afterAll(async () => {
@@ -65,6 +70,7 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
     await composeOn(first, "exec -T balancer gossipd doctor");
     await composeOn(second, `exec -T web gossipd wait -name web-${third} -serving`);
     expect(output).not.toMatch(composeProgress);
+    expect(output).not.toContain("cannot record the image");
   });
 
   test("requires a token for RPC, and refuses a rollback without a previous image", async () => {

@@ -11,11 +11,12 @@ list_image_names() {
 }
 
 # Names an image of the deployed service by its content, because its ID can differ between Docker's image stores
-# and between cached builds. A host has that name from the machine that built the image.
+# and between cached builds. A host has that name from the machine that built the image. An image
+# that no deploy copied there, such as one from its time as a one-host site, has none, and nothing is printed.
 read_content_name() (
   if [ -n "$host" ]; then
     names=$(list_image_names "$1") || exit 1
-    echo "$names" | sort | grep -m 1 "^$(print_tagged_name content-)"
+    echo "$names" | sort | grep -m 1 "^$(print_tagged_name content-)" || :
   else
     content=$(docker image inspect --format '{{json .RootFS}} {{json .Config}}' "$1") || exit 1
     print_tagged_name "content-$(printf '%s\n' "$content" | print_digest 12)"
@@ -38,9 +39,8 @@ list_deployed_images() (
 list_container_images() (
   containers=$(list_containers "$service") || exit 1
   for id in $containers; do
-    read_content_name "$(inspect '{{.Image}}' "$id")" 2>/dev/null && continue
-    [ -z "$host" ] || exit 1
-    echo unknown
+    name=$(read_content_name "$(inspect '{{.Image}}' "$id")" 2>/dev/null) || [ -z "$host" ] || exit 1
+    echo "${name:-unknown}"
   done
 )
 
