@@ -107,6 +107,35 @@ describe("a rollback", { timeout: 2 * buildTimeout }, () => {
     site.write("compose.override.yaml", "services: {}");
     await expectRollback(site, "1");
   });
+
+  test("of an image: that is pinned by its digest works once the digest is changed back", async (context) => {
+    // An image's ID is the only digest that needs no registry.
+    const build = async (site: Site, release: string): Promise<string> => {
+      site.write("web/release", release);
+      const name = `gossipd-test-pinned:${release}`;
+      await docker("build", "--quiet", "-t", name, site.path("web"));
+      return (await docker("image", "inspect", "--format", "{{.Id}}", name)).trim();
+    };
+    let first = "";
+    const site = await Site.start(context, {
+      release: "1",
+      async prepare(copy) {
+        first = await build(copy, "old");
+        copy.edit("compose.yaml", "build: web", `image: ${first}`);
+      },
+    });
+    const second = await build(site, "new");
+    site.edit("compose.yaml", first, second);
+    await deployRelease(site, "new");
+    await docker("rmi", "gossipd-test-pinned:old", "gossipd-test-pinned:new");
+
+    expect(await site.rollBack()).toEqual({
+      status: 1,
+      output: expect.stringContaining("Change the web service's image to its earlier digest"),
+    });
+    site.edit("compose.yaml", second, first);
+    await expectRollback(site, "old");
+  });
 });
 
 async function deployRelease(site: Site, release: string): Promise<void> {

@@ -33,9 +33,11 @@ read_site_image() (
 
 # On one host, "docker compose up" must not bring back the release that is being undone.
 check_image_name() {
-  [ "$(read_content_name "$image" 2>/dev/null)" != "$rollback_image" ] || return 0
+  ! is_rollback_image "$image" || return 0
   if ! has_build web; then
     own_name=$(list_image_names "$(print_tagged_name "$rollback_tag")" | grep -Ev "^$project-.*:(current|previous|kept)$" | head -n 1)
+    # Unlike a tag, a digest cannot be given to another image.
+    case $image in *sha256:*) own_name=${own_name:-its earlier digest} ;; esac
     [ -z "$own_name" ] ||
       abort "\"docker compose up\" would bring back $image. Change the web service's image to $own_name, and roll back again."
   fi
@@ -44,10 +46,14 @@ check_image_name() {
     abort "\"docker compose up\" would bring back the newer image. Remove the web service's pull_policy, and roll back again."
 }
 
+is_rollback_image() {
+  [ "$(read_content_name "$1" 2>/dev/null)" = "$rollback_image" ]
+}
+
 restore_on_this_host() {
   failure="cannot restore the previous image"
   echo "Returning to the earlier image, with the current settings"
-  docker tag "$(print_tagged_name "$rollback_tag")" "$image"
+  is_rollback_image "$image" || docker tag "$(print_tagged_name "$rollback_tag")" "$image"
   record_image "$image"
 }
 
