@@ -52,6 +52,13 @@ ${section}: {stored: {file: /etc/hostname}, token: {${source}}}`,
     });
   });
 
+  test("does not use the word null as the RPC token if that variable is listed without a value", async () => {
+    const site = await copySite(
+      "services: {web: {environment: [GOSSIPD_ENCRYPT_KEY=, GOSSIPD_RPC_AUTH]}}",
+    );
+    expect((await site.deploy(severalHosts)).output).toContain("or its own GOSSIPD_RPC_AUTH");
+  });
+
   test("refuses a secret that Compose would cut short, without printing any of it", async () => {
     const site = await copySite("services: {web: {environment: [API_KEY]}}");
     site.append(".env", 'API_KEY="s3$cretTail"\n');

@@ -45,9 +45,10 @@ read_setting() {
   print_service "$1" | sed -n "s/^    $2: //p" | unquote
 }
 
-# read_nested_setting SERVICE KEY: reads a key one level further down, such as a variable.
+# read_nested_setting SERVICE KEY: reads a key one level further down, such as a variable. Compose prints
+# null for a variable that is listed without a value.
 read_nested_setting() {
-  print_service "$1" | sed -n "s/^      $2: //p" | tail -n 1 | unquote
+  print_service "$1" | sed -n "s/^      $2: //p" | tail -n 1 | sed '/^null$/d' | unquote
 }
 
 # has_setting SERVICE KEY
