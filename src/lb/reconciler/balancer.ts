@@ -163,10 +163,13 @@ export class Balancer {
         this.#reconciler.clearFailures();
         this.#loop.requestReconcile(operatorCause);
         return `${name}: sync ${this.#loop.isPaused ? "will start when the balancer is resumed" : "started"}`;
-      case "drain":
-        this.#loop.setDrainDeadline(command);
+      case "drain": {
+        // A balancer that only reports open requests must still do so at the deadline.
+        const keepsRequests = command.keepsRequests && this.#reconciler.closesRequests;
+        this.#loop.setDrainDeadline({ ...command, keepsRequests });
         this.#reconciler.onDrainRequest();
         return `${name}: drain deadline set`;
+      }
       default: {
         const removals =
           command.kind === "accept" ? this.#reconciler.acceptStaticRemovals(command.pool) : [];

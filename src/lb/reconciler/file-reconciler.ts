@@ -47,6 +47,7 @@ interface InitialFiles {
  * proxy, verifies the result and rolls back on failure.
  */
 export class FileReconciler implements Reconciler {
+  readonly closesRequests = true;
   readonly file: ManagedConfigFile;
   readonly observer: ProxyObserver;
   readonly omittedServers = 0;

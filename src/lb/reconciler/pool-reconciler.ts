@@ -28,6 +28,7 @@ const reloadCheckDelay: Millis = 500;
  * another reconciliation when they have made progress.
  */
 export class PoolReconciler implements Reconciler {
+  readonly closesRequests = false;
   /** The handlers own whatever file there is. */
   readonly fileText = undefined;
   /** Only hastens the retry of a failed reconciliation, and the handlers retry by themselves. */

@@ -32,6 +32,8 @@ export interface Reconciler {
   readonly isIsolatingChange: boolean;
   /** When to try a change that was left out. Infinite if there is none. */
   readonly nextTrialAt: Instant;
+  /** Whether the end of a drain closes requests in flight, instead of only reporting them. */
+  readonly closesRequests: boolean;
 
   /** Called once, before the first reconciliation. */
   attach(loop: ReconcileTrigger): void;
