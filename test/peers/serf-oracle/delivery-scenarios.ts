@@ -269,6 +269,19 @@ export const deliveryScenarios: readonly Scenario[] = [
     serf: ["10.80.0.2"],
   },
   {
+    title: "a member without a key joins over an overlay network outside the RFC 1918 ranges",
+    hosts: 2,
+    extensions: ["Source filter"],
+    async run(lab) {
+      lab.network.addInterface("eth1", "100.64.0");
+      const handlers = ["member-join=grep ^b | cut -f2 >>addresses"];
+      await lab.start("a", { args: ["-bind=100.64.0.1"], handlers });
+      await lab.start("b", { args: ["-bind=100.64.0.2", "-join=100.64.0.1"] });
+      return await lab.waitForFile("addresses");
+    },
+    serf: ["100.64.0.2"],
+  },
+  {
     title: "a change of the state tag runs a balancer's handler once",
     hosts: 2,
     isSlow: true,
