@@ -126,7 +126,7 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
         db: {image: db, profiles: [dev]}
         job: {image: ${site.project.name}-web, entrypoint: [echo, job ran], pull_policy: never}
         web:
-          environment: [RELEASE, REQUEST_TIMEOUT, GOSSIPD_RPC_AUTH=own$$token]
+          environment: [RELEASE, REQUEST_TIMEOUT, GOSSIPD_RPC_AUTH=own'$$token]
           depends_on:
             db: {condition: service_started, required: false}
             job: {condition: service_completed_successfully}`,
@@ -141,7 +141,7 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
     expect(output).toContain("job ran");
     const environment = await composeOn(second, "exec -T web env");
     expect(environment).not.toMatch(/^(RELEASE|REQUEST_TIMEOUT)=/m);
-    expect(environment).toContain("GOSSIPD_RPC_AUTH=own$token\n");
+    expect(environment).toContain("GOSSIPD_RPC_AUTH=own'$token\n");
   });
 
   test("rolls back without a build, a job or a lost request, also on a host that lacks the image", async () => {

@@ -46,9 +46,10 @@ read_setting() {
 }
 
 # read_nested_setting SERVICE KEY: reads a key one level further down, such as a variable. Compose prints
-# null for a variable that is listed without a value.
+# null for a variable that is listed without a value. A token may contain quotes, so only YAML's are removed.
 read_nested_setting() {
-  print_service "$1" | sed -n "s/^      $2: //p" | tail -n 1 | sed '/^null$/d' | unquote
+  print_service "$1" | sed -n "s/^      $2: //p" | tail -n 1 |
+    sed -e '/^null$/d' -e 's/^"\(.*\)"$/\1/' -e t -e "/^'/!b" -e "s/^'\(.*\)'$/\1/" -e "s/''/'/g"
 }
 
 # has_setting SERVICE KEY
