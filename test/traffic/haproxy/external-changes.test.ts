@@ -142,7 +142,7 @@ testWithHaproxy(
     await reloadExternally(haproxy.layout, (await haproxy.master()).worker);
     const store = await ConfigStore.open({ file, directory: join(directory, "state"), backups: 1 });
     const text = (await store.read()) ?? "";
-    expect(text).toContain("M\xfcller");
+    expect(text).toContain("M\udcfcller");
     expect(await harness.plan(desired, text)).toMatchObject({ steps: [], reload: undefined });
   },
 );
