@@ -34,7 +34,8 @@ export function computeOomScore(
 export function withApplicationOomScore<Result>(spawn: () => Result): Result {
   const inherited = Number(readProcFileSync("self", "oom_score_adj") ?? 0);
   const score = computeOomScore(inherited, {
-    agentBytes: process.memoryUsage.rss(),
+    // This fails on a system without /proc, where the score cannot be set either.
+    agentBytes: trySyscall(() => process.memoryUsage.rss()) ?? 0,
     // On cgroup v1, Node.js also reports a soft limit, at which nothing is killed.
     limitBytes: readCgroupV1MemoryLimit() ?? process.constrainedMemory(),
     hostBytes: totalmem(),
