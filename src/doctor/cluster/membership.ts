@@ -300,7 +300,7 @@ async function checkKeys({
   const response = await agent.keys("list").catch(asOperatorErrorOrRethrow);
   if (response instanceof Error) return findings.skip(`cannot list keys: ${response.message}`);
   const { error, keys, messages, numErrors, numNodes, numResponses } = response;
-  // The agent has asked nobody, for example because this user may not list the keys.
+  // No member was queried, for example because this user is not permitted to list the keys.
   if (error !== undefined && numNodes === 0) return findings.skip(`cannot list keys: ${error}`);
   const unenforced = [...messages.keys()].filter(
     (name) => messages.get(name) === encryptionNotEnforcedMessage,

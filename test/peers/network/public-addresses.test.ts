@@ -8,8 +8,8 @@ import { Network, runOn } from "../../traffic/support/network.js";
 import { buildPreviousRelease } from "../../traffic/support/releases.js";
 
 /*
- * A documentation range stands for public addresses, in namespaces without a route out. Serf stands for
- * any member that admits every address.
+ * These tests use a documentation range as public addresses, in namespaces without a route out. Serf
+ * serves as a peer that does not filter by source address.
  */
 
 const shouldSkip = missingPrograms("ip", "serf", "curl").length > 0 || process.getuid?.() !== 0;

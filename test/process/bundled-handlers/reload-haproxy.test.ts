@@ -11,7 +11,7 @@ const unbound = "Success=0\n--\n[ALERT]    (12) : cannot bind socket (Address al
 
 /**
  * A master that gives the `replies` to successive reloads. Its process list changes with each result.
- * The clock stands still, except that a failure to bind takes two seconds.
+ * The clock is mocked, and advances only by two seconds for each bind failure.
  */
 class FakeMaster extends Sandbox {
   constructor(before: string, after: string, replies: readonly string[]) {

@@ -229,7 +229,7 @@ test("reports a node:cluster primary without a handler as bypassed", async ({ di
 
 test.for([
   ["has waited for its worker", "exited", "worker.once('exit', raise).process.kill('SIGKILL')"],
-  // The worker is a zombie that nobody has waited for, and the delay must not suggest otherwise.
+  // The worker is never reaped, so the stop is bypassed even though the primary exits later.
   ["abandons its worker", "bypassed", "worker.process.kill('SIGKILL'); block(500); raise()"],
 ])(
   "reports a primary that %s and raises the signal again as %s",

@@ -100,7 +100,7 @@ describe("a running agent", () => {
     },
   );
 
-  test("tells the application which signal has asked for the stop", () => {
+  test("records the signal that triggered the stop on the application", () => {
     const { handler, requests } = createHandler({ stopSignal: "SIGQUIT" });
     handler.handleSignal("SIGHUP");
     handler.forwardSignal("SIGQUIT");
