@@ -4,6 +4,7 @@ import {
   listProcesses,
   type ProcessEntry,
   readProcessEntrySync,
+  readProcFileSync,
   readProcStatusBitmask,
 } from "./processes.js";
 
@@ -48,13 +49,18 @@ export function isPidRunning(pid: number): boolean {
  * unavailable.
  */
 export function ignoresSignal(pid: number, signal: NodeJS.Signals): boolean {
-  return isInMask(pid, "SigIgn", signal);
+  return isInMask(readProcStatusBitmask(pid, "SigIgn"), signal);
 }
 
 /** Whether the process has a handler for `signal`. Returns false if its masks are unavailable. */
 export function catchesSignal(pid: number, signal: NodeJS.Signals): boolean {
+  const status = readProcFileSync(pid, "status") ?? "";
+  if (isInMask(readProcStatusBitmask(pid, "SigCgt", status), signal)) return true;
   // A process that reads its signals from signalfd or sigwait blocks them instead of catching them.
-  return isInMask(pid, "SigCgt", signal) || isInMask(pid, "SigBlk", signal);
+  const blocked = readProcStatusBitmask(pid, "SigBlk", status);
+  // However, dash and posix_spawn block every signal, even SIGSEGV, while they start a child.
+  const isSpawning = isInMask(blocked, "SIGSEGV") && !/^State:\s*S/m.test(status);
+  return isInMask(blocked, signal) && !isSpawning;
 }
 
 /** Lists the running processes of a group. Returns undefined if /proc is unavailable. */
@@ -83,13 +89,8 @@ export function findSignalRecipients(pgid: number, signal: NodeJS.Signals): read
   return handlers;
 }
 
-function isInMask(
-  pid: number,
-  field: "SigBlk" | "SigCgt" | "SigIgn",
-  signal: NodeJS.Signals,
-): boolean {
-  const mask = readProcStatusBitmask(pid, field) ?? 0n;
-  return ((mask >> BigInt(constants.signals[signal] - 1)) & 1n) === 1n;
+function isInMask(mask: bigint | undefined, signal: NodeJS.Signals): boolean {
+  return (((mask ?? 0n) >> BigInt(constants.signals[signal] - 1)) & 1n) === 1n;
 }
 
 /** Environment variables. An undefined value means that the variable is not set. */

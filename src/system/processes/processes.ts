@@ -222,15 +222,14 @@ export async function readProcessStartTime(pid: number): Promise<Millis | undefi
 
 /**
  * Reads a signal or capability bit mask from /proc/PID/status. Returns undefined if it is
- * unavailable.
+ * unavailable. Pass the file's `status` text to read several fields of the same moment.
  */
 export function readProcStatusBitmask(
   pid: number,
   field: "CapEff" | "ShdPnd" | "SigBlk" | "SigCgt" | "SigIgn",
+  status = readProcFileSync(pid, "status") ?? "",
 ): bigint | undefined {
-  const mask = new RegExp(`^${field}:\\s*(\\w+)`, "m").exec(
-    readProcFileSync(pid, "status") ?? "",
-  )?.[1];
+  const mask = new RegExp(`^${field}:\\s*(\\w+)`, "m").exec(status)?.[1];
   return mask === undefined ? undefined : BigInt(`0x${mask}`);
 }
 
