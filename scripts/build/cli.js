@@ -27,7 +27,7 @@ export async function bundleCli(outdir) {
     entryPoints: ["src/cli/main.ts"],
     outdir: modulesDir,
     splitting: true,
-    plugins: [...programOptions.plugins, lazyImports(/^(node:|re2js$)/)],
+    plugins: [lazyImports(/^(node:|re2js$)/)],
   });
   // test/process/cli/bundle.test.ts checks this import graph for modules that a command loads too early.
   writeFileSync(`${modulesDir}/metafile.json`, JSON.stringify(result.metafile));

@@ -15,20 +15,10 @@ const externalPackages = [
   "diff",
   "hono",
   "liquidjs",
+  "pino",
   "prom-client",
   "re2js",
 ];
-
-/**
- * Keeps pino's Node.js build, which only `-log-format json` loads, out of the bundles. Listing it in
- * `external` would also exclude pino/browser.js, which every agent needs at start-up.
- */
-const externalPino = {
-  name: "external-pino",
-  setup(build) {
-    build.onResolve({ filter: /^pino$/ }, ({ path }) => ({ path, external: true }));
-  },
-};
 
 /** Without bundling, the agent takes 3.5 times the CPU time to start and 5.7 MB more memory. */
 export const nodeOptions = {
@@ -38,7 +28,6 @@ export const nodeOptions = {
   target: "node20.19",
   mainFields: ["module", "main"],
   external: externalPackages,
-  plugins: [externalPino],
   sourcemap: "linked",
   sourcesContent: false,
   metafile: true,
@@ -78,7 +67,7 @@ export function bundleLibrary(outdir, { version, statusPage }) {
     entryPoints: ["src/lib/index.ts"],
     outdir: `${outdir}/lib`,
     external: externalPackages.filter((name) => !commonJsPackages.includes(name)),
-    plugins: [...nodeOptions.plugins, importedBuiltins],
+    plugins: [importedBuiltins],
     define: { INLINED_VERSION: JSON.stringify(version), INLINED_PAGE: JSON.stringify(statusPage) },
     // A program that only uses RpcClient does not load the agent.
     splitting: true,

@@ -2,8 +2,8 @@ import { pino } from "pino";
 import { escapeForLog, type LogRecordFormatter, writeLogRecord } from "./log-router.js";
 
 /**
- * Creates the formatter for `-log-format json`. Import this module lazily: pino's Node.js build
- * loads worker threads and adds to the agent's start-up time and memory.
+ * Creates the formatter for `-log-format json`. Import this module lazily: pino loads
+ * worker threads and adds to the agent's start-up time and memory.
  *
  * pino serialises each record, but the agent writes the line itself, because pino's own
  * destinations either block on a stalled reader or buffer without a bound.

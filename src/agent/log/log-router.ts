@@ -1,17 +1,11 @@
-import { formatLocalTime } from "../../system/timers.js";
-
-// Use pino's browser build, which passes records through as objects. The Node.js build serializes
-// them to JSON and loads worker threads, which would increase startup time and memory use.
-
-import { pino } from "pino/browser.js";
 import { OperatorError } from "../../base/errors.js";
 import type { LogFields, StructuredLogger } from "../../base/log.js";
+import { formatLocalTime } from "../../system/timers.js";
 import {
   findLogLevel,
   formatLogLevel,
   getLogSeverity,
   type LogLevel,
-  logLevels,
   parseLogLevel,
 } from "./log-levels.js";
 
@@ -80,15 +74,15 @@ export class LogRouter {
 
   /** Creates the logger for a component. */
   forComponent(component: string): StructuredLogger {
-    const createWriter = (level: LogLevel) => (entry: object) => {
-      const { msg: message = "", ...fields } = entry as { msg?: string };
-      this.#dispatch({ time: Date.now(), level, component, fields, message });
+    const createWriter = (level: LogLevel) => (fields: LogFields, message: string) =>
+      this.#dispatch({ time: Date.now(), level, component, fields: { ...fields }, message });
+    return {
+      trace: createWriter("trace"),
+      debug: createWriter("debug"),
+      info: createWriter("info"),
+      warn: createWriter("warn"),
+      error: createWriter("error"),
     };
-    const write = Object.fromEntries(logLevels.map((level) => [level, createWriter(level)]));
-    // Let pino pass every level. Filtering happens in `#dispatch`, because each monitor has its own
-    // level.
-    const formatters = { level: () => ({}) };
-    return pino({ level: "trace", timestamp: false, browser: { write, formatters } });
   }
 
   /**

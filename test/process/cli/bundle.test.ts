@@ -67,9 +67,9 @@ describe("modules evaluated at startup", () => {
     expect(filterMatching(loaded, unwanted)).toEqual([]);
   });
 
-  test("agent does not load pino's Node.js build, which only -log-format json needs", () => {
+  test("agent does not load pino, which only -log-format json needs", () => {
     const loaded = listStaticImports(findCommandSource("agent"));
-    expect(filterMatching(loaded, /^pino($|\/)|json-format/)).toEqual(["pino/browser.js"]);
+    expect(filterMatching(loaded, /^pino($|\/)|json-format/)).toEqual([]);
     expect(listStaticImports("src/agent/log/json-format.ts")).toContain("pino");
   });
 
