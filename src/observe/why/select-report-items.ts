@@ -1,5 +1,6 @@
 import { binarySearch } from "../../base/collections.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
+import { getProgramName } from "../../base/text/shell-words.js";
 import type { AgentEvent } from "../agent-event.js";
 import {
   type EventHistory,
@@ -98,23 +99,13 @@ function redact(event: AgentEvent, node: string): AgentEvent {
   if (event.kind === "told") return { kind: "told", event: event.event, nodes, count: event.count };
   const failure = event.failure?.slice(0, maxStringLength);
   if (event.kind === "handler")
-    return { ...event, nodes, script: getProgramName(event.script), failure };
+    return { ...event, nodes, script: getProgramBaseName(event.script), failure };
   return { ...event, nodes, cause: event.cause.slice(0, maxStringLength), failure };
 }
 
-/**
- * Matches the `NAME=value` assignments, quoted or not, that precede the program in a shell command.
- */
-const envAssignmentsPattern =
-  /^\s*(?:[A-Za-z_]\w*=(?:"(?:[^"\\]|\\.)*"|'[^']*'|\\.|[^\s"'\\])*\s+)*/su;
-
-/**
- * Returns only the program name. Variables and arguments may contain secrets, and the response is
- * sent over the network.
- */
-function getProgramName(script: string): string {
-  const [word = ""] = script.replace(envAssignmentsPattern, "").split(/\s+/, 1);
-  return word.slice(word.lastIndexOf("/") + 1).slice(0, maxStringLength);
+/** Variables and arguments may contain secrets, and the response is sent over the network. */
+function getProgramBaseName(script: string): string {
+  return getProgramName(script).replace(/.*\//s, "").slice(0, maxStringLength);
 }
 
 /** Returns the latest failure of each member other than `node`, newest first. */

@@ -201,6 +201,7 @@ describe("gossipd-why responses", () => {
     ["TOKEN=s3cret /opt/notify", "notify"],
     ['A=1 TOKEN=\'s3 cret\' B="s3 \\" cret" ./notify --now', "notify"],
     ["notify TOKEN=s3cret", "notify"],
+    ["TOKEN=$(vault read s3cret token) notify", "sh"],
   ])("reports only the program name of the handler %s", (script, program) => {
     const responder = new FakeResponder();
     const details = { event: "member-failed", nodes: ["web"], count: 1, took: 9 } as const;
