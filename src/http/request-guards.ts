@@ -1,7 +1,7 @@
 import type { IncomingHttpHeaders } from "node:http";
 import { isIP, type Socket } from "node:net";
 import { hostname } from "node:os";
-import { readTextFile } from "../system/files/read-text.js";
+import { tryReadFile } from "../system/paths.js";
 import { HttpError } from "./http-error.js";
 import type { HttpExchange } from "./route.js";
 
@@ -96,12 +96,7 @@ function isPrivateHostname(name: string): boolean {
 
 /** Returns the host's DNS search domains (resolv.conf(5)). */
 function readSearchDomains(): readonly string[] {
-  let text: string;
-  try {
-    text = readTextFile("/etc/resolv.conf");
-  } catch {
-    return [];
-  }
+  const text = tryReadFile("/etc/resolv.conf") ?? "";
   const lines = [...text.matchAll(/^(?:search|domain)\s+(.*)$/gm)];
   return lines.flatMap(([, names = ""]) => names.toLowerCase().match(/[^\s.][^\s]*[^\s.]/g) ?? []);
 }

@@ -1,4 +1,4 @@
-import { accessSync, constants, statSync } from "node:fs";
+import { accessSync, constants, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { getErrnoCode } from "../base/system-errors.js";
 
@@ -16,6 +16,11 @@ export function trySyscall<T>(call: () => T): T | undefined {
     if (getErrnoCode(error) === undefined) throw error;
     return undefined;
   }
+}
+
+/** Reads a small file of the operating system. Returns undefined if it is unavailable. */
+export function tryReadFile(path: string): string | undefined {
+  return trySyscall(() => readFileSync(path, "utf8"));
 }
 
 export function getPathKind(path: string): PathKind {

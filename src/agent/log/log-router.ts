@@ -1,5 +1,6 @@
 import { OperatorError } from "../../base/errors.js";
 import type { LogFields, StructuredLogger } from "../../base/log.js";
+import { controlCharacters } from "../../base/text/escape-controls.js";
 import { formatLocalTime } from "../../system/timers.js";
 import {
   findLogLevel,
@@ -210,12 +211,6 @@ function formatValue(value: unknown): string {
 function quoteIfNeeded(text: string): string {
   return /^[\w./:@+-]+$/.test(text) ? text : escapeForLog(JSON.stringify(text));
 }
-
-/**
- * Matches control characters and line separators, including bidirectional overrides that would
- * reverse the displayed text.
- */
-const controlCharacters = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu;
 
 /** Escapes control characters with sequences that are also valid inside a JSON string. */
 export function escapeForLog(text: string): string {

@@ -1,12 +1,12 @@
 /** Matches characters that would break a line or that a terminal would interpret. */
-const controls = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu;
+export const controlCharacters = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu;
 const controlsAndSpaces = /[\p{Cc}\p{Z}\p{Bidi_Control}]/gu;
 
 const shortEscapes: Readonly<Record<string, string>> = { "\t": "\\t", "\n": "\\n", "\r": "\\r" };
 
 /** Escapes control characters so that `text` prints on a single line. */
 export function escapeControlCharacters(text: string): string {
-  return text.replace(controls, escapeCharacter);
+  return text.replace(controlCharacters, escapeCharacter);
 }
 
 /**

@@ -1,7 +1,7 @@
 /** Linux's limits on tasks, which count processes and threads alike. */
-import { readdirSync, readFileSync } from "node:fs";
+import { readdirSync } from "node:fs";
 import { join } from "node:path";
-import { trySyscall } from "../paths.js";
+import { tryReadFile, trySyscall } from "../paths.js";
 
 /** Counting a user's tasks takes a read for each process, so a higher limit is assumed to have room. */
 const maxCountedUserLimit = 1_024;
@@ -41,7 +41,7 @@ function countFreeUserTasks(root: string): number {
  * container, only the root may exist, because the container's own group is mounted there.
  */
 function listPidsCgroups(root: string): readonly string[] {
-  const memberships = readText(join(root, "proc/self/cgroup"));
+  const memberships = tryReadFile(join(root, "proc/self/cgroup")) ?? "";
   return pidsHierarchies.flatMap(({ membership, mount }) => {
     const names = membership.exec(memberships)?.[1]?.split("/") ?? [];
     return names.map((_, depth) => join(root, mount, ...names.slice(0, depth + 1)));
@@ -55,10 +55,6 @@ function countFreeCgroupTasks(directory: string): number {
 }
 
 function readNumber(path: string, pattern: RegExp): number | undefined {
-  const digits = pattern.exec(readText(path))?.[1];
+  const digits = pattern.exec(tryReadFile(path) ?? "")?.[1];
   return digits === undefined ? undefined : Number(digits);
-}
-
-function readText(path: string): string {
-  return trySyscall(() => readFileSync(path, "utf8")) ?? "";
 }

@@ -1,9 +1,9 @@
-import { closeSync, openSync, readdirSync, readFileSync, readSync } from "node:fs";
+import { closeSync, openSync, readdirSync, readSync } from "node:fs";
 import { readFile, readlink } from "node:fs/promises";
 import { basename } from "node:path";
 import { setImmediate as yieldToEventLoop } from "node:timers/promises";
 import type { Instant, Millis } from "../../base/units.js";
-import { trySyscall } from "../paths.js";
+import { tryReadFile, trySyscall } from "../paths.js";
 
 /** A live process, as described by /proc/PID/stat (see proc(5)). Zombies have no entry. */
 export interface ProcessEntry {
@@ -283,7 +283,7 @@ export function readProcFile(path: string): Promise<string | undefined> {
 }
 
 export function readProcFileSync(pid: number | "self", name: string): string | undefined {
-  return trySyscall(() => readFileSync(`/proc/${pid}/${name}`, "utf8"));
+  return tryReadFile(`/proc/${pid}/${name}`);
 }
 
 /** Whether this process is in the foreground process group of a terminal. */

@@ -1,8 +1,4 @@
-// Limits on environment variables that list members. If a variable or the whole environment is too
-// large, execve(2) fails with E2BIG.
-
-import { readFileSync } from "node:fs";
-import { trySyscall } from "../paths.js";
+import { tryReadFile } from "../paths.js";
 import type { Environment } from "../processes/process-group.js";
 
 /** The size that a list can always have. */
@@ -16,7 +12,7 @@ const maxListBytes = 127 * 1024;
 
 /** Returns the size that one list can have in the environment of this process's children. */
 export function readLargeListLimit(): number {
-  const limits = trySyscall(() => readFileSync("/proc/self/limits", "utf8")) ?? "";
+  const limits = tryReadFile("/proc/self/limits") ?? "";
   const [, stack = "0"] = /^Max stack size +(\S+)/m.exec(limits) ?? [];
   const stackBytes = stack === "unlimited" ? Number.POSITIVE_INFINITY : Number(stack);
   return computeLargeListLimit(stackBytes, process.env);
