@@ -178,6 +178,20 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
     expect(new Set(images).size).toBe(2);
   });
 
+  test("does not roll back to the older image of a host that has missed a deploy", async () => {
+    const previous = `${site.project.name}-web:previous`;
+    const [stale, contentName] = ["stale", `${site.project.name}-web:content-stale`];
+    await hosts.docker(second, "tag", previous, stale);
+    site.write("web/release", "newer");
+    await expectDeploy(0);
+    for (const name of [previous, contentName]) await hosts.docker(second, "tag", stale, name);
+    await hosts.docker(second, "rmi", stale);
+
+    await expectRollback(0);
+
+    expect(await fetchReleases()).toEqual(["2", "2"]);
+  });
+
   test("restores the old container after a crash or a bad setting", async () => {
     const load = startTraffic(first);
 

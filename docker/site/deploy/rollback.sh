@@ -19,16 +19,22 @@ choose_rollback_image() {
 }
 
 # Prints the image that has the tag $1 on most hosts, because a host that was added later has another history.
-# In a tie, the earlier host decides.
+# In a tie, the newer image wins, because the other host has probably missed some deploys.
 read_site_image() (
-  images=$(on_each_host read_tagged_image "$1") || exit 1
-  echo "$images" | awk '
-    { images[NR] = $0; votes[$0]++ }
+  images=$(on_each_host read_dated_image "$1") || exit 1
+  echo "$images" | sort -r | awk '
+    { images[NR] = $2; votes[$2]++ }
     END {
       winner = images[1]
       for (n = 2; n <= NR; n++) if (votes[images[n]] > votes[winner]) winner = images[n]
       print winner
     }'
+)
+
+# Prints the build time and the content name of the image with the tag $1, or nothing if there is none.
+read_dated_image() (
+  name=$(read_tagged_image "$1") || exit 1
+  [ -z "$name" ] || docker image inspect --format "{{.Created}} $name" "$(print_tagged_name "$1")"
 )
 
 # On one host, "docker compose up" must not bring back the release that is being undone.
