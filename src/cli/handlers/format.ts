@@ -1,3 +1,4 @@
+import { stripEscapeSequences } from "../../base/text/escape-sequences.js";
 import { formatDuration } from "../../base/time/duration.js";
 import { formatStatusAge } from "../../lb/report/read-status.js";
 import type { HandlerRerunResult, HandlerRun, HandlerStatus } from "../../observe/handler-run.js";
@@ -69,13 +70,15 @@ export function formatRerunResult(rerun: HandlerRerunResult): string {
   return `${text}Run ${run.id}: ${formatResultWithDuration(run)}\n${formatScriptOutput(run.output)}`;
 }
 
-/**
- * Indents, prefixes and escapes each line of a script's output, so that it cannot forge the
- * surrounding report.
- */
+/** Formats a script's output without its colour codes. */
 export function formatScriptOutput(output: string): string {
-  if (output === "") return "";
-  const lines = output.replace(/\n$/, "").split("\n");
+  return formatQuotedLines(stripEscapeSequences(output));
+}
+
+/** Indents, prefixes and escapes each line, so that the text cannot forge the surrounding report. */
+export function formatQuotedLines(text: string): string {
+  if (text === "") return "";
+  const lines = text.replace(/\n$/, "").split("\n");
   return lines.map((line) => `    | ${escapeControlCharacters(line)}\n`).join("");
 }
 

@@ -8,7 +8,7 @@ import { slowScriptThreshold } from "../../handlers/script/script-run.js";
 import type { Environment } from "../../system/processes/process-group.js";
 import { escapeControlCharacters } from "../output.js";
 import type { ChangedFile } from "./directory-snapshot.js";
-import { formatScriptOutput } from "./format.js";
+import { formatQuotedLines, formatScriptOutput } from "./format.js";
 import type { HandlerTestReport, InjectionTestFileChanges } from "./test-runner.js";
 
 /** A problem that `handlers test` found in a script. */
@@ -141,7 +141,7 @@ export function formatHandlerInput(environment: Environment, stdin: Bytes): stri
   );
   const text = Buffer.from(stdin).toString("utf8");
   const input =
-    text === "" ? "Standard input: empty\n" : `Standard input:\n${formatScriptOutput(text)}`;
+    text === "" ? "Standard input: empty\n" : `Standard input:\n${formatQuotedLines(text)}`;
   return `Environment (in addition to inherited variables):\n${variables.join("")}${input}`;
 }
 

@@ -396,6 +396,13 @@ Standard input:
     expect(stdout).toContain(stdin);
   });
 
+  test("shows a script's output without its colours, but its input as it is", async () => {
+    const { report, warnings } = await testScript("printf '\\033[31mred\\033[0m'");
+    expect(await formatHandlerTestReport(report, warnings)).toContain("Output:\n    | red\n");
+    const { stdout } = await runTestCommand("cat", "-show", "-event=user:a", "-payload=\x1b[31m");
+    expect(stdout).toContain("Standard input:\n    | \\x1b[31m\n");
+  });
+
   test("rejects an invalid members file, an unknown event and extra arguments", async () => {
     const path = join(tempDir(), "nodes.json");
     for (const [text, message] of [
