@@ -91,6 +91,7 @@ describe("a rollback", { timeout: 2 * buildTimeout }, () => {
         output: expect.stringContaining(message),
       });
 
+    await docker("tag", `${repository}:a`, "127.0.0.1:1/a-second-name");
     await load(site, "2", "b");
     site.edit("compose.yaml", `${repository}:a`, `${repository}:b`);
     await deployRelease(site, "2");

@@ -41,7 +41,7 @@ read_dated_image() (
 check_image_name() {
   ! is_rollback_image "$image" || return 0
   if ! has_build web; then
-    own_name=$(list_image_names "$(print_tagged_name "$rollback_tag")" | grep -Ev "^$project-.*:(current|previous|kept)$" | head -n 1)
+    own_name=$(print_own_name)
     # Unlike a tag, a digest cannot be given to another image.
     case $image in *sha256:*) own_name=${own_name:-its earlier digest} ;; esac
     [ -z "$own_name" ] ||
@@ -51,6 +51,12 @@ check_image_name() {
   contains 'never missing if_not_present' "${pull_policy:-missing}" ||
     abort "\"docker compose up\" would bring back the newer image. Remove the web service's pull_policy, and roll back again."
 }
+
+# Prints a name that the user has given to the rollback's image, preferably in the repository that web uses now.
+print_own_name() (
+  names=$(list_image_names "$(print_tagged_name "$rollback_tag")" | grep -Ev "^$project-.*:(current|previous|kept)$") || :
+  echo "$names" | grep -m 1 -F "${image%:*}:" || echo "$names" | head -n 1
+)
 
 is_rollback_image() {
   [ "$(read_content_name "$1" 2>/dev/null)" = "$rollback_image" ]
