@@ -78,10 +78,11 @@ describe("a rollback", { timeout: 2 * buildTimeout }, () => {
       site.write("web/release", release);
       await docker("build", "--quiet", "-t", `${repository}:${tag}`, site.path("web"));
     };
+    // No other test has these releases, so their images have no further names.
     const site = await Site.start(context, {
-      release: "1",
+      release: "old",
       async prepare(copy) {
-        await load(copy, "1", "a");
+        await load(copy, "old", "a");
         copy.edit("compose.yaml", "build: web", `image: ${repository}:a`);
       },
     });
@@ -91,22 +92,24 @@ describe("a rollback", { timeout: 2 * buildTimeout }, () => {
         output: expect.stringContaining(message),
       });
 
-    await docker("tag", `${repository}:a`, "127.0.0.1:1/a-second-name");
-    await load(site, "2", "b");
+    const unrelatedName = "127.0.0.1:1/an-unrelated-name";
+    await docker("tag", `${repository}:a`, unrelatedName);
+    await load(site, "new", "b");
     site.edit("compose.yaml", `${repository}:a`, `${repository}:b`);
-    await deployRelease(site, "2");
+    await deployRelease(site, "new");
     await expectRefusal(`Change the web service's image to ${repository}:a`);
+    await docker("rmi", unrelatedName);
     site.edit("compose.yaml", `${repository}:b`, `${repository}:a`);
     site.write("compose.override.yaml", "services: {web: {pull_policy: always}}");
-    await expectRollback(site, "1");
+    await expectRollback(site, "old");
 
     site.write("compose.override.yaml", "services: {}");
     await docker("tag", `${repository}:b`, `${repository}:a`);
-    await deployRelease(site, "2");
+    await deployRelease(site, "new");
     site.write("compose.override.yaml", "services: {web: {pull_policy: always}}");
     await expectRefusal("Remove the web service's pull_policy");
     site.write("compose.override.yaml", "services: {}");
-    await expectRollback(site, "1");
+    await expectRollback(site, "old");
   });
 
   test("of an image: that is pinned by its digest works once the digest is changed back", async (context) => {
