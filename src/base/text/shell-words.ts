@@ -79,7 +79,8 @@ function causesExpansion(char: string, prefix: string | undefined): boolean {
  * secrets. Returns "sh" if the program cannot be determined.
  */
 export function getProgramName(line: string): string {
-  const [program = ""] = parseFirstShellCommand(line).words;
+  // The parser would split a substitution in backticks into words, one of which could pass for the program.
+  const [program = ""] = parseFirstShellCommand(line.replace(/`.*/s, "`")).words;
   return /^$|^-|[$`=:]/.test(program) ? "sh" : program;
 }
 

@@ -36,6 +36,8 @@ test.for([
   ["TOKEN='a secret' '/opt/my app/x' -k secret", "/opt/my app/x"],
   ["curl https://me:secret@x", "curl"],
   ["TOKEN=$(cat secret) x", "sh"],
+  ["TOKEN=`decrypt secret -q` x", "sh"],
+  ["x `decrypt secret -q`", "x"],
   ['"$(curl https://me:secret@x)"', "sh"],
   ["env -u TOKEN x secret", "sh"],
 ] as const)("reduces %j to the program name %s, without secrets", ([line, program]) => {
