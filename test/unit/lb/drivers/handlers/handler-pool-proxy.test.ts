@@ -1,8 +1,9 @@
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import type { PoolController } from "../../../../../src/base/cluster/pool-handlers.js";
 import { createDeferred } from "../../../../../src/base/deferred.js";
 import { randomIntBelow, SeededRandom } from "../../../../../src/base/random.js";
 import { addHandlerPool } from "../../../../../src/lb/config/handler-pool-config.js";
+import { GenericOldWorkers } from "../../../../../src/lb/drivers/command/old-workers.js";
 import { HandlerPoolProxy } from "../../../../../src/lb/drivers/handlers/handler-pool-proxy.js";
 import { createMemoryStore } from "../../../../support/lb/samples.js";
 import { RecordedLog } from "../../../../support/recorded-log.js";
@@ -70,6 +71,15 @@ test("ends that drain at its deadline with a warning", async () => {
   const warning = expect.stringContaining("is still running");
   expect(await proxy.closeConnections(server)).toMatchObject({ warning });
   expect([await observeLater(), proxy.listWarnings()]).toEqual([[], [["web1", warning]]]);
+});
+
+test.for([true, false])("reports whether its proxy is unseen (%s)", async (isProxyUnseen) => {
+  // The real value depends on whether a proxy runs on the developer's machine.
+  const spy = vi.spyOn(GenericOldWorkers.prototype, "isProxyUnseen", "get");
+  onTestFinished(() => spy.mockRestore());
+  spy.mockReturnValue(isProxyUnseen);
+  const { isUnseen = false } = await removeInBackground().proxy.observe();
+  expect(isUnseen).toBe(isProxyUnseen);
 });
 
 test.for(seeds(2))(
