@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { DrainDeadlines } from "../../../../src/lb/reconciler/drain-deadlines.js";
+import { createSyncedBalancer } from "../../../support/lb/virtual-balancer.js";
 
 test.for([
   { keepsRequests: false, drainLimit: undefined, hasOnlyClients: false, closeAt: 6_000 },
@@ -14,3 +15,35 @@ test.for([
     expect(deadlines.closeAt("web1", 100, { drainLimit }, hasOnlyClients)).toBe(closeAt);
   },
 );
+
+/** Returns a balancer that has been asked to keep the request of web2, which is stopping. */
+async function startStop() {
+  const harness = await createSyncedBalancer(["web1", "web2", "web3", "web4"]);
+  const { balancer, host, proxy } = harness;
+  proxy.server("web2").inUse = 1;
+  harness.setMember("web2", { tag: ["state", "draining"] });
+  await host.advance(100);
+  const deadline = host.now() + 6_000;
+  balancer.execute({ kind: "drain", node: "web2", deadline, keepsRequests: true });
+  await host.advance(1_000);
+  return harness;
+}
+
+test.for([
+  ["keeps", "left", undefined],
+  ["closes", "failed", 1],
+] as const)("%s the request of a stopping member that has %s", async ([, status, closed]) => {
+  const harness = await startStop();
+  harness.setMember("web2", { status });
+  await harness.host.advance(6_000);
+  expect(harness.balancer.drainStatus("web2").closed).toBe(closed);
+});
+
+test("does not keep requests in the next drain of a member that has returned", async () => {
+  const harness = await startStop();
+  harness.setMember("web2", { tag: ["state", "ready"] });
+  await harness.host.advance(10_000);
+  harness.setMember("web2", { tag: ["state", "draining"] });
+  await harness.host.advance(11_000);
+  expect(harness.balancer.drainStatus("web2").closed).toBe(1);
+});
