@@ -1,3 +1,6 @@
+// Limits on environment variables that list members. If a variable or the whole environment is too
+// large, execve(2) fails with E2BIG.
+
 import { tryReadFile } from "../paths.js";
 import type { Environment } from "../processes/process-group.js";
 
