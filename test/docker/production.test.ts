@@ -267,7 +267,9 @@ describe("the deploy after an interrupted one", options, () => {
     for (const id of old) await waitForLog(id, "waiting for load balancers");
     signalGroup(first.pid, "SIGINT");
     expect(await first.exited).toBe(2);
-    expect(first.stderr).toContain("may still be serving. Run the same command again");
+    expect(first.stderr).toContain(
+      "old containers may still be serving. Run the same command again",
+    );
     const all = await site.project.containers("web");
     expect(all).toHaveLength(4);
 
