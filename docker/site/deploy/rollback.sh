@@ -31,7 +31,7 @@ read_site_image() (
     }'
 )
 
-# Prints the build time and the content name of the image with the tag $1, or nothing if there is none.
+# Prints "CREATED NAME" for the image tagged $1. The output is empty if the tag does not exist.
 read_dated_image() (
   name=$(read_tagged_image "$1") || exit 1
   [ -z "$name" ] || docker image inspect --format "{{.Created}} $name" "$(print_tagged_name "$1")"
