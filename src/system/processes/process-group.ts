@@ -1,5 +1,6 @@
 import { constants } from "node:os";
 import {
+  isInMask,
   listChildProcessesSync,
   listProcesses,
   type ProcessEntry,
@@ -87,10 +88,6 @@ export function findSignalRecipients(pgid: number, signal: NodeJS.Signals): read
         if (child.pgid === pgid) pids.push(child.pid);
   }
   return handlers;
-}
-
-function isInMask(mask: bigint | undefined, signal: NodeJS.Signals): boolean {
-  return (((mask ?? 0n) >> BigInt(constants.signals[signal] - 1)) & 1n) === 1n;
 }
 
 /** Environment variables. An undefined value means that the variable is not set. */

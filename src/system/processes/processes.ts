@@ -1,5 +1,6 @@
 import { closeSync, openSync, readdirSync, readSync } from "node:fs";
 import { readFile, readlink } from "node:fs/promises";
+import { constants } from "node:os";
 import { basename } from "node:path";
 import { setImmediate as yieldToEventLoop } from "node:timers/promises";
 import type { Instant, Millis } from "../../base/units.js";
@@ -231,6 +232,11 @@ export function readProcStatusBitmask(
 ): bigint | undefined {
   const mask = new RegExp(`^${field}:\\s*(\\w+)`, "m").exec(status)?.[1];
   return mask === undefined ? undefined : BigInt(`0x${mask}`);
+}
+
+/** Whether a signal mask from `readProcStatusBitmask` contains `signal`. */
+export function isInMask(mask: bigint | undefined, signal: NodeJS.Signals): boolean {
+  return (((mask ?? 0n) >> BigInt(constants.signals[signal] - 1)) & 1n) === 1n;
 }
 
 /** Reads a list of IDs from /proc/PID/status. The list is empty if it is unavailable. */

@@ -3,10 +3,9 @@
 // of a reload, but no proof: some HAProxy versions keep the signal blocked after a failed reload
 // (haproxy/haproxy#3229).
 
-import { constants } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Instant, type Millis, seconds } from "../../../base/units.js";
-import { readProcStatusBitmask } from "../../../system/processes/processes.js";
+import { isInMask, readProcStatusBitmask } from "../../../system/processes/processes.js";
 import type { BalancerConfig } from "../../config/config.js";
 import type { ProxyDriverDeps } from "../proxy-driver.js";
 
@@ -20,9 +19,8 @@ const minSignLifetime: Millis = seconds(30);
 
 /** Whether a master blocks its reload `signal`, or has yet to handle it. */
 export function defersSignal(pid: number, signal: NodeJS.Signals): boolean {
-  const bit = 1n << BigInt(constants.signals[signal] - 1);
-  return (["ShdPnd", "SigBlk"] as const).some(
-    (mask) => ((readProcStatusBitmask(pid, mask) ?? 0n) & bit) !== 0n,
+  return (["ShdPnd", "SigBlk"] as const).some((mask) =>
+    isInMask(readProcStatusBitmask(pid, mask), signal),
   );
 }
 
