@@ -235,9 +235,10 @@ export class Network {
 }
 
 /** Runs a command on a host, and throws if it fails. */
-export function runOn({ within }: Host, command: readonly string[], input = ""): void {
+export function runOn({ within }: Host, command: readonly string[], input?: string): void {
   const [program = "", ...args] = [...within, ...command];
-  execFileSync(program, args, { input: `${input}\n` });
+  // Writing to a command that does not read its input fails with EPIPE if it exits first.
+  execFileSync(program, args, input === undefined ? {} : { input: `${input}\n` });
 }
 
 /** Runs `ip` commands as a batch, optionally in a namespace, and returns their output. */
