@@ -1,3 +1,4 @@
+import { setMaxListeners } from "node:events";
 import { benchChurn, churnUsage } from "./churn/run.js";
 import { benchCodec } from "./codec.js";
 import { benchIdle, idleUsage } from "./cost/idle.js";
@@ -40,6 +41,9 @@ Microbenchmarks:
 
 See docs/benchmarks.md for results.
 `;
+
+// Every network and installation of a benchmark adds an exit listener.
+setMaxListeners(0, process);
 
 const [benchmark = "", ...args] = process.argv.slice(2);
 switch (benchmark) {

@@ -1,4 +1,3 @@
-import { setMaxListeners } from "node:events";
 import { cpus } from "node:os";
 import { parseArgs } from "node:util";
 import type { AgentKind } from "../../test/support/harness/agent-process.js";
@@ -88,8 +87,6 @@ const scenarios: Readonly<Record<string, Scenario>> = {
 export async function benchFailover(args: readonly string[]): Promise<number> {
   const { names, settings } = parseOptions(args);
   exitOnSignals();
-  // Every network adds an exit listener.
-  setMaxListeners(0, process);
   const machine = `${cpus().length} x ${cpus()[0]?.model ?? "?"}`;
   process.stdout.write(`Node.js ${process.version}, ${machine}, median (min-max)\n`);
   let exitCode = 0;
