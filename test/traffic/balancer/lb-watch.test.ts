@@ -8,7 +8,7 @@ import { eventually, timeUntil } from "../../support/harness/waiting.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import { startLoad } from "../harness/start-load.js";
 import { ClusterAgent } from "../support/cluster-agent.js";
-import { Haproxy, waitForServers } from "../support/haproxy.js";
+import { configWithoutAborts, Haproxy, waitForServers } from "../support/haproxy.js";
 import type { LoadGenerator } from "../support/load-client.js";
 import { formatLoadReport } from "../support/load-recorder.js";
 import { lbConfig } from "../support/testbed.js";
@@ -42,7 +42,11 @@ class SerfFixture {
 
   static async open(poolOverrides: object = {}): Promise<SerfFixture> {
     const fixture = new SerfFixture(
-      await Haproxy.start({ ip: freshNet()(1), lenientChecks: true }),
+      await Haproxy.start({
+        ip: freshNet()(1),
+        lenientChecks: true,
+        renderConfig: configWithoutAborts,
+      }),
       poolOverrides,
     );
     onTestFinished(() => fixture.haproxy.stop());

@@ -3,6 +3,7 @@ import { timeUntil } from "../../support/harness/waiting.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import { startLoad } from "../harness/start-load.js";
 import { type CrashResult, runCrashScenario } from "../support/crash.js";
+import { configWithoutAborts } from "../support/haproxy.js";
 import { formatLoadReport, type LoadReport } from "../support/load-recorder.js";
 import { printMeasurement } from "../support/print-measurement.js";
 import { Testbed } from "../support/testbed.js";
@@ -33,6 +34,7 @@ describe.skipIf(missing.length > 0)("web node failure under load", () => {
     const result = await runCrashScenario({
       integration: "built-in",
       lenientChecks: true,
+      renderConfig: configWithoutAborts,
       nodes: 3,
       rate: 200,
       fault: (node) => node.kill(),

@@ -2,6 +2,7 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { timeUntil } from "../../support/harness/waiting.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import { startLoad } from "../harness/start-load.js";
+import { configWithoutAborts } from "../support/haproxy.js";
 import { formatLoadReport, type LoadReport } from "../support/load-recorder.js";
 import { printMeasurement } from "../support/print-measurement.js";
 import { Testbed, type WebNode } from "../support/testbed.js";
@@ -13,7 +14,11 @@ describe.skipIf(missingPrograms("haproxy").length > 0)(
 
     // Each test stops a node, so a failed test must not pass its testbed on to the next one.
     beforeEach(async () => {
-      testbed = await Testbed.start({ integration: "built-in", lenientChecks: true });
+      testbed = await Testbed.start({
+        integration: "built-in",
+        lenientChecks: true,
+        renderConfig: configWithoutAborts,
+      });
       for (const name of ["web1", "web2", "web3"])
         await testbed.add(name, { serverName: `${name} at first` });
       await testbed.waitForSync();

@@ -247,6 +247,14 @@ backend web
 `;
 }
 
+/**
+ * Returns {@link recommendedConfig} without its aborts, as in the sample. When HAProxy marks a killed
+ * server down, they can also close a GET request that it was about to retry.
+ */
+export function configWithoutAborts(layout: HaproxyLayout): string {
+  return recommendedConfig(layout).replace("on-marked-down shutdown-sessions ", "");
+}
+
 export function globalSection({ statsSocket, stateFile }: HaproxyLayout): string {
   return `global
     maxconn 2000

@@ -6,7 +6,7 @@ import { freshNet } from "../../support/harness/loopback.js";
 import { ManagedProcess } from "../../support/harness/managed-process.js";
 import { timeUntil } from "../../support/harness/waiting.js";
 import { ClusterAgent } from "./cluster-agent.js";
-import { Haproxy, type HaproxyLayout, isInService, recommendedConfig } from "./haproxy.js";
+import { configWithoutAborts, Haproxy, type HaproxyLayout, isInService } from "./haproxy.js";
 import type { Network } from "./network.js";
 import { TutorialHandlers, tutorialConfig } from "./tutorial-handlers.js";
 import { WebProcess } from "./web-process.js";
@@ -49,13 +49,13 @@ export interface TestbedOptions {
 
 const dnsPort = 8_600;
 
-/** Proxy configs for the integrations that do not use {@link recommendedConfig}. */
+/** Proxy configs for the integrations that do not use `recommendedConfig`. */
 const configRenderers: Partial<Record<Integration, (layout: HaproxyLayout) => string>> = {
   classic: tutorialConfig,
   dns: (layout) => {
-    const text = recommendedConfig(layout).replace(/ *# gossipd begin web\n.*\n/, "");
     // Let a server that has dropped out of the DNS response finish its in-flight requests.
-    return `${text.replace("on-marked-down shutdown-sessions ", "")}
+    const text = configWithoutAborts(layout).replace(/ *# gossipd begin web\n.*\n/, "");
+    return `${text}
     server-template web 16 _web._tcp.gossipd resolvers gossipd init-addr none check
 
 resolvers gossipd
