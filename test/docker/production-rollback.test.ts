@@ -116,29 +116,30 @@ describe("a rollback", { timeout: 2 * buildTimeout }, () => {
     // An image's ID is the only digest that needs no registry.
     const build = async (site: Site, release: string): Promise<string> => {
       site.write("web/release", release);
-      const name = `gossipd-test-pinned:${release}`;
+      const name = `gossipd-test:${release}`;
       await docker("build", "--quiet", "-t", name, site.path("web"));
       return (await docker("image", "inspect", "--format", "{{.Id}}", name)).trim();
     };
+    // No other test has these releases, so their images have no further names.
     let first = "";
     const site = await Site.start(context, {
       release: "1",
       async prepare(copy) {
-        first = await build(copy, "old");
+        first = await build(copy, "pinned-1");
         copy.edit("compose.yaml", "build: web", `image: ${first}`);
       },
     });
-    const second = await build(site, "new");
+    const second = await build(site, "pinned-2");
     site.edit("compose.yaml", first, second);
-    await deployRelease(site, "new");
-    await docker("rmi", "gossipd-test-pinned:old", "gossipd-test-pinned:new");
+    await deployRelease(site, "pinned-2");
+    await docker("rmi", "gossipd-test:pinned-1", "gossipd-test:pinned-2");
 
     expect(await site.rollBack()).toEqual({
       status: 1,
       output: expect.stringContaining("Change the web service's image to its earlier digest"),
     });
     site.edit("compose.yaml", second, first);
-    await expectRollback(site, "old");
+    await expectRollback(site, "pinned-1");
   });
 });
 
