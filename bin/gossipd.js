@@ -31,12 +31,20 @@ exec node -- "$0" "$@"
 if (process.argv[2] === "agent" || process.argv[2] === "run")
   for (const signal of ["SIGHUP", "SIGUSR1", "SIGUSR2", "SIGWINCH"]) process.on(signal, () => {});
 
+// npm only warns about an unsupported version, on which an agent could start and then fail later.
+if (Number.parseInt(process.versions.node, 10) < 26) {
+  process.stderr.write(
+    `Error: gossipd needs Node.js 26 or later, but ${process.execPath} is ${process.version}. Upgrade Node.js, or install gossipd's archive or Debian package, which includes it.\n`,
+  );
+  process.exit(1);
+}
+
 // This file is CommonJS (see bin/package.json), because the ES module loader slows down start-up.
 const { enableCompileCache } = require("node:module");
 
 // With the compile cache, the agent starts with 23 % fewer instructions. The cache is inside the
-// package, so that only users who may change the program can change it. It needs Node.js 22.8 or
-// later, and does nothing if the directory is not writable.
-enableCompileCache?.(`${__dirname}/../dist/.compile-cache`);
+// package, so that only users who may change the program can change it. It does nothing if the
+// directory is not writable.
+enableCompileCache(`${__dirname}/../dist/.compile-cache`);
 
 require("../dist/bundle/cli/main.cjs").start();

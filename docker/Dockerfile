@@ -14,7 +14,7 @@
 # Given the same sources, base image and Debian packages, the build is reproducible except for the V8
 # code cache: npm packages come from the lock file, and all timestamps are set to SOURCE_DATE_EPOCH.
 
-FROM node:24-bookworm-slim AS build
+FROM node:26-bookworm-slim AS build
 RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev
 WORKDIR /src
 COPY package.json package-lock.json .npmrc ./

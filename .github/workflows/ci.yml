@@ -21,7 +21,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 20
     container:
-      image: node:24-bookworm
+      image: node:26-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v7
@@ -39,7 +39,7 @@ jobs:
         stage: [fresh-clone, node-versions, install, simulation, peers, traffic, versions, differential, demo, systemd, docker, site]
     timeout-minutes: 90
     container:
-      image: node:24-bookworm
+      image: node:26-bookworm
       options: --privileged --init
       # The tests' Docker engine keeps its data in /tmp, which must not be on an overlay filesystem.
       volumes:

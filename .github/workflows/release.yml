@@ -29,7 +29,7 @@ jobs:
   npm-package:
     runs-on: ubuntu-24.04
     timeout-minutes: 10
-    container: node:24-bookworm
+    container: node:26-bookworm
     steps:
       - uses: actions/checkout@v7
       # npm accepts provenance only from the repository that the package names.
@@ -60,7 +60,7 @@ jobs:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 20
-    container: node:24-bookworm
+    container: node:26-bookworm
     steps:
       - uses: actions/checkout@v7
       - name: Check that the tag matches package.json
@@ -175,7 +175,7 @@ jobs:
     needs: publish
     runs-on: ubuntu-24.04
     timeout-minutes: 10
-    container: node:24-bookworm
+    container: node:26-bookworm
     permissions:
       id-token: write
     steps:

@@ -10,7 +10,7 @@ import { BareSite } from "./bare-site.js";
 import { install } from "./installation.js";
 import { ReadmeSite } from "./readme-site.js";
 
-export const idleUsage = `  idle [--node 24] [--seconds 120]
+export const idleUsage = `  idle [--node 26] [--seconds 120]
       Measure the CPU time of idle agents beside Serf's, also on hosts with 500 interfaces, and
       as web servers behind the README's HAProxy, beside bare Node.js with the same traffic.
 `;
@@ -36,7 +36,7 @@ export async function benchIdle(args: readonly string[]): Promise<void> {
   const { values } = parseArgs({
     args: [...args],
     options: {
-      node: { type: "string", default: "24" },
+      node: { type: "string", default: "26" },
       seconds: { type: "string", default: "120" },
     },
   });

@@ -15,7 +15,7 @@ import { median } from "../statistics.js";
 import { bareClient, bareNode } from "./bare-node.js";
 import { type Installation, install } from "./installation.js";
 
-export const costUsage = `  cost [--install image|npm] [--node 24] [--rounds 5] [--minutes 1,5,20]
+export const costUsage = `  cost [--install image|npm] [--node 26] [--rounds 5] [--minutes 1,5,20]
        [--members 1000,10000] [--agents 30]
       Measure an agent's start-up time, memory and CPU usage against Serf and bare Node.js.
 `;
@@ -45,7 +45,7 @@ export async function benchCost(args: readonly string[]): Promise<void> {
     args: [...args],
     options: {
       install: { type: "string", default: "image" },
-      node: { type: "string", default: "24" },
+      node: { type: "string", default: "26" },
       rounds: { type: "string", default: "5" },
       minutes: { type: "string", default: "1,5,20" },
       members: { type: "string", default: "1000,10000" },

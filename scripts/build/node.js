@@ -25,7 +25,7 @@ export const nodeOptions = {
   bundle: true,
   format: "esm",
   platform: "node",
-  target: "node20.19",
+  target: "node26",
   mainFields: ["module", "main"],
   external: externalPackages,
   sourcemap: "linked",

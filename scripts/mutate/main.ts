@@ -1,7 +1,6 @@
 /**
  * Mutation testing: makes small changes to the code, one at a time, and reports those that no test
- * detects. Stryker is not used because its current release needs Node.js 22 and would add a
- * Babel toolchain to every `npm ci`.
+ * detects. Stryker is not used because it would add a Babel toolchain to every `npm ci`.
  */
 
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs";

@@ -6,8 +6,8 @@
 
 import { connect } from "node:net";
 import { createInterface } from "node:readline";
-import { type File, startTests, type Task, type Test, type VitestRunner } from "@vitest/runner";
-import { TestRunner, vi } from "vitest";
+import { type RunnerTask, type RunnerTestCase, TestRunner, vi } from "vitest";
+import { startTests } from "vitest/internal/browser";
 import { type Reply, type Request, socketFile, type TestCoverage } from "./protocol.js";
 
 let activeMutant: number | undefined;
@@ -41,7 +41,7 @@ export default class ServingRunner extends TestRunner {
     } else {
       const testIds = request.testIds && [...request.testIds];
       const runner = Object.assign(new RecordingRunner(this.config, tests), this.#internals());
-      const files = await startTests([{ filepath: request.file, testIds }], runner as VitestRunner);
+      const files = await startTests([{ filepath: request.file, testIds }], runner);
       failure = findFailure(files);
       vi.useRealTimers().restoreAllMocks();
     }
@@ -75,14 +75,14 @@ class RecordingRunner extends TestRunner {
     return super.importFile(file, "setup");
   }
 
-  override onBeforeTryTask(test: Test): void {
-    super.onBeforeTryTask(test);
+  override onBeforeTryTask(...args: Parameters<TestRunner["onBeforeTryTask"]>): void {
+    super.onBeforeTryTask(...args);
     reached = new Set();
     this.#stepsBefore = steps;
     this.#startedAt = readUnloadedClock();
   }
 
-  override onAfterRunTask(test: Test): void {
+  override onAfterRunTask(test: RunnerTestCase): void {
     super.onAfterRunTask(test);
     const cost = readUnloadedClock() - this.#startedAt;
     this.#tests.push({
@@ -117,7 +117,7 @@ function readUnloadedClock(): number {
   return (user + system) / 1000 + performance.eventLoopUtilization().idle;
 }
 
-function findFailure(tasks: readonly (Task | File)[]): Reply["failure"] {
+function findFailure(tasks: readonly RunnerTask[]): Reply["failure"] {
   for (const task of tasks) {
     if (task.result?.state !== "fail") continue;
     const message = `${task.name}: ${task.result.errors?.[0]?.message}`;

@@ -113,10 +113,10 @@ async function checkNode(path: string): Promise<void> {
       `${path} is built for another architecture (${actual}, but this machine is ${expected}); build the packages on a machine of that architecture, or pass a Node.js for ${expected} with --node`,
     );
   }
-  const probe = "process.features.require_module";
+  const probe = "Number.parseInt(process.versions.node, 10) >= 26";
   if ((await optional(run(path, ["--print", probe])))?.trim() !== "true") {
     throw new PackagingError(
-      `${path} is not a Node.js that can run gossipd on this machine (expected 20.19+ or 22.12+)`,
+      `${path} is not a Node.js that can run gossipd on this machine (expected 26 or later)`,
     );
   }
 }

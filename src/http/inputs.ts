@@ -32,7 +32,7 @@ export function readQueryParameters<Values>(
 ): Partial<Values> {
   const query = new Map(Object.entries(c.req.queries()));
   const known = Object.keys(table) as (keyof Values & string)[];
-  for (const [name, raw] of query) {
+  for (const [name, raw = []] of query) {
     const key = known.find((candidate) => candidate === name);
     if (key === undefined)
       throw new HttpError(400, "unknown query parameter", formatKnownKeysHint(known));

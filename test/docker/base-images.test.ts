@@ -18,7 +18,7 @@ interface Application {
 }
 
 const applications: Readonly<Record<string, Application>> = {
-  node: { from: "node:24-bookworm-slim", port: 8080, line: "COPY run/web.js server.js" },
+  node: { from: "node:26-bookworm-slim", port: 8080, line: "COPY run/web.js server.js" },
   python: { from: "python:3-slim", port: 8080, line: "COPY base-images/app.py ." },
   nginx: {
     from: "nginx:stable",

@@ -1,5 +1,5 @@
 // Users keep their copy of docker/site, so that of the previous release must work with this tree's image.
-import { cpSync, rmSync } from "node:fs";
+import { cpSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { readDocPage, root } from "../support/docs/doc-pages.js";
@@ -8,6 +8,7 @@ import { startLoad } from "../traffic/harness/start-load.js";
 import { previousRelease } from "../traffic/support/releases.js";
 import { Site, siteAddress, siteDirectory } from "./production/site.js";
 import { buildTimeout, docker, gossipdImage, run } from "./support/engine.js";
+import { ensureImage } from "./support/setup.js";
 
 /** Stands for the user's image "gossipd", which an upgrade replaces. */
 const installedImage = "gossipd-installed";
@@ -21,9 +22,13 @@ describe(`a copy of the site of ${previousRelease}`, { timeout: 2 * buildTimeout
 
   beforeAll(async () => {
     tree = createTempDir("release");
-    const script = `git -C "$1" archive "$2" | tar -x && docker build --quiet -t "$3" -f docker/Dockerfile .`;
-    const args = ["-o", "pipefail", "-c", script, "bash", root, commit, oldImage];
-    await run("bash", args, { cwd: tree, timeout: buildTimeout });
+    const script = 'git -C "$1" archive "$2" | tar -x';
+    await run("bash", ["-o", "pipefail", "-c", script, "bash", root, commit], { cwd: tree });
+    // That release may be built on another version of Node.js.
+    const dockerfile = readFileSync(join(tree, "docker/Dockerfile"), "utf8");
+    for (const [, image] of dockerfile.matchAll(/^FROM (\S+)/gm)) await ensureImage(image);
+    const args = ["build", "--quiet", "-t", oldImage, "-f", "docker/Dockerfile", "."];
+    await run("docker", args, { cwd: tree, timeout: buildTimeout });
   });
 
   afterAll(async () => {

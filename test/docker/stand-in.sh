@@ -55,6 +55,7 @@ COPY package/bin/node /usr/local/bin/node
 COPY package/LICENSE /usr/local/LICENSE
 COPY npm/package /usr/local/lib/node_modules/npm
 COPY trusted.crt /etc/ssl/certs/trusted.crt
+RUN apt-get update && apt-get install -y --no-install-recommends libatomic1 && rm -rf /var/lib/apt/lists/*
 RUN ln -s ../lib/node_modules/npm/bin/npm-cli.js /usr/local/bin/npm \
     && ln -s ../lib/node_modules/npm/bin/npx-cli.js /usr/local/bin/npx
 ENV NODE_EXTRA_CA_CERTS=/etc/ssl/certs/trusted.crt MAIN_PROGRAM=node

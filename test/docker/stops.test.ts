@@ -19,7 +19,7 @@ const recipe = readDockerfile("README.md");
 
 beforeAll(async () => {
   await buildBalancerImage(balancerImage);
-  const lines = ["FROM node:24-bookworm-slim", "COPY stops/server.js .", recipe];
+  const lines = ["FROM node:26-bookworm-slim", "COPY stops/server.js .", recipe];
   await buildImage(webImage, lines, buildContext);
   await docker("network", "rm", network).catch(() => {});
   await docker("network", "create", network);

@@ -11,7 +11,7 @@ cd "$(dirname "$0")/../.."
 # shellcheck source=test/versions/node.sh
 . test/versions/node.sh
 
-# Node.js 26 links against libatomic.
+# Node.js links against libatomic.
 bootstrap_tree bookworm-minimal bookworm libatomic1
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

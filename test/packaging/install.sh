@@ -87,7 +87,6 @@ cd "$work"
 export npm_config_loglevel=error npm_config_update_notifier=false npm_config_prefer_offline=true
 export npm_config_audit=false npm_config_fund=false
 
-# npm 10 runs `prepare` despite --ignore-scripts, which only costs a rebuild.
 package=$work/$(npm pack --silent --ignore-scripts "$checkout" | tail -n 1)
 check_global_install "global install from the packed package" --ignore-scripts "$package"
 check_global_install "global install from a git URL" --install-links "$git_url"
@@ -98,6 +97,6 @@ check_project_install "project install from a git URL" "$git_url"
 
 git clone -q gossipd.git clone
 package=$work/clone/$(cd clone && npm pack --silent)
-for node_version in "${lowest_node_versions[@]}" 20 "${maintained_node_lines[@]}"; do
+for node_version in "${lowest_node_versions[@]}" "${maintained_node_lines[@]}"; do
   check_node_version "$node_version" "$package"
 done

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 
 /**
  * Generates a character from any Unicode plane, including control characters. fast-check's built-in

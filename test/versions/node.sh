@@ -5,8 +5,8 @@
 # The first release of each range in package.json, oldest first.
 read -ra lowest_node_versions < <(node -p 'require("./package.json").engines.node.match(/\d+\.\d+\.\d+/g).join(" ")')
 
-# The release lines that the Node.js project maintains.
-maintained_node_lines=(22 24 26)
+# The supported release lines that the Node.js project maintains.
+maintained_node_lines=(26)
 
 # install_node VERSION PREFIX: unpacks the newest release that matches VERSION, so that it runs as
 # PREFIX/bin/node. The npm package `node` has the official builds as soon as they are released, whereas

@@ -61,7 +61,7 @@ async function runBurst(
     lastAt = at;
   });
   const startedAt = performance.now();
-  for (let sent = 0; sent < total; ) {
+  for (let sent = 0; sent < total;) {
     const now = performance.now() - startedAt;
     const dueCount = Math.min(total, Math.ceil((now * rate) / 1_000));
     for (; sent < dueCount; sent += 1) {

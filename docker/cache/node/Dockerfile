@@ -2,7 +2,7 @@
 ARG GOSSIPD_IMAGE=gossipd
 FROM ${GOSSIPD_IMAGE} AS gossipd
 
-FROM node:24-bookworm-slim
+FROM node:26-bookworm-slim
 COPY --from=gossipd /usr/local/bin/gossipd /usr/local/bin/gossipd
 COPY --from=gossipd /usr/local/lib/gossipd /usr/local/lib/gossipd
 RUN useradd --system --home-dir /nonexistent cache \

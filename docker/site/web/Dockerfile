@@ -1,4 +1,4 @@
-FROM node:24-bookworm-slim
+FROM node:26-bookworm-slim
 COPY --from=gossipd /usr/local/bin/gossipd /usr/local/bin/gossipd
 COPY --from=gossipd /usr/local/lib/gossipd /usr/local/lib/gossipd
 

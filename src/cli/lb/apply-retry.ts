@@ -71,7 +71,7 @@ export async function retryWhileDue(
 ): Promise<void> {
   const startedAt = performance.now();
   let failures = 0;
-  for (let wakeAt = startedAt + retryInterval[0]; await waitAsOwner(stateDir, wakeAt); ) {
+  for (let wakeAt = startedAt + retryInterval[0]; await waitAsOwner(stateDir, wakeAt);) {
     const { dueAt, hasFailed } = await sync().catch((error: unknown) => {
       if (isAwaitingJoin(error)) return { dueAt: 0, hasFailed: false };
       throw error;

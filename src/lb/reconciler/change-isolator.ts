@@ -141,7 +141,7 @@ export class ChangeIsolator {
     if (this.#accepted === undefined) this.accept(inferRouting(desired, current));
     if (this.#groups.length > 0) this.#setGroups(this.#listCurrentGroups(this.#diff(desired)));
     let passed: DesiredState | undefined;
-    for (let trials = 0; ; ) {
+    for (let trials = 0; ;) {
       const withheld = this.#groups.flatMap(({ changes }) => changes);
       const state = withheld.length === 0 ? desired : this.#diff(desired).omit(withheld);
       try {

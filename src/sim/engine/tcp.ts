@@ -79,7 +79,7 @@ export class SimulatedTcp {
   write(process: SimProcess, id: StreamId, bytes: Bytes): void {
     const end = this.#ends.get(process)?.get(id);
     if (end === undefined) return;
-    for (let from = 0; from < bytes.length; ) {
+    for (let from = 0; from < bytes.length;) {
       // Vary the chunk size, because a reader may receive one segment or many at once.
       const size = segmentBytes * (1 + randomIntBelow(this.#random, 16));
       end.unsent.push(bytes.slice(from, from + size));

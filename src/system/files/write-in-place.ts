@@ -87,7 +87,7 @@ export function overwrite(file: WritableFile, content: Bytes, oldLength: number)
 
 function* writeContents(file: WritableFile, content: Bytes, oldLength: number): FileSteps {
   for (const { bytes, position } of planInPlaceWrites(content, oldLength)) {
-    for (let offset = 0; offset < bytes.length; ) {
+    for (let offset = 0; offset < bytes.length;) {
       const write = file.write(bytes, offset, bytes.length - offset, position + offset);
       offset += (yield* getResult(write)).bytesWritten;
     }

@@ -1,5 +1,5 @@
 # The nonroot variant of the Node.js image: glibc and Node.js, but no shell.
-FROM node:24-bookworm-slim AS node
+FROM node:26-bookworm-slim AS node
 
 FROM debian:trixie-slim AS system
 COPY --from=node /usr/local/bin/node /system/nodejs/bin/node

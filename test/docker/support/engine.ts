@@ -7,7 +7,7 @@ const execute = promisify(execFile);
 export const gossipdImage = process.env.GOSSIPD_IMAGE ?? "gossipd";
 
 /** Base images of the stacks (see test/docker/stand-in.sh). */
-export const baseImages = ["debian:bookworm-slim", "node:24-bookworm-slim"] as const;
+export const baseImages = ["debian:bookworm-slim", "node:26-bookworm-slim"] as const;
 
 /** Timeout for image builds in ms. An uncached build installs packages, which can take minutes. */
 export const buildTimeout = 600_000;

@@ -16,7 +16,7 @@ export function readDockerfile(page: string): string {
 /** Builds the README's image around a server that responds with its host name. */
 export async function buildWebImage(tag: string): Promise<void> {
   const lines = [
-    "FROM node:24-bookworm-slim",
+    "FROM node:26-bookworm-slim",
     "COPY web.js server.js",
     "COPY migrate.js .",
     readDockerfile("README.md"),

@@ -11,8 +11,7 @@ import {
 } from "node:fs";
 import { join, resolve as resolvePath } from "node:path";
 import { fileURLToPath } from "node:url";
-import { getCurrentTest } from "@vitest/runner";
-import { onTestFinished } from "vitest";
+import { onTestFinished, TestRunner } from "vitest";
 import { formatGoJson } from "../../../src/cli/output.js";
 import { createTempDir, removeTempDir } from "../harness/temp-dir.js";
 import { findProgram, missingPrograms } from "../system/programs.js";
@@ -100,7 +99,7 @@ export class Sandbox {
 
   constructor(shell: Shell = shells[0] as Shell) {
     onTestFinished(() => removeTempDir(this.dir));
-    getCurrentTest()?.context.skip(
+    TestRunner.getCurrentTest()?.context.skip(
       missingShells.includes(shell.name),
       `not installed: ${shell.name}`,
     );

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 
 fc.configureGlobal({
   // Every run of a property test uses the same inputs, unless SEED=n selects others.

@@ -70,7 +70,7 @@ export function minimise<Item>(
 ): readonly Item[] {
   let kept = items;
   let chunks = 2;
-  for (let calls = 0; kept.length > 0; ) {
+  for (let calls = 0; kept.length > 0;) {
     const size = Math.ceil(kept.length / chunks);
     let smaller: readonly Item[] | undefined;
     for (let from = 0; from < kept.length && smaller === undefined; from += size) {

@@ -2,10 +2,8 @@ import { expect, test } from "vitest";
 import { getEndOfLifeWarning } from "../../../scripts/package/end-of-life.js";
 
 test.for([
-  ["20.20.2", "2026-04-30T23:59Z", undefined],
-  ["20.20.2", "2026-05-01", expect.stringContaining("reached end-of-life on 2026-04-30")],
-  ["24.1.0", "2027-01-01", undefined],
-  ["25.0.0", "2027-01-01", expect.stringContaining("reached end-of-life on 2026-06-01")],
+  ["26.1.0", "2029-04-30T23:59Z", undefined],
+  ["26.1.0", "2029-05-01", expect.stringContaining("reached end-of-life on 2029-04-30")],
   ["99.0.0", "2027-01-01", expect.stringContaining("is unknown")],
 ] as const)("checks whether Node.js %s is supported on %s", ([version, date, warning]) => {
   expect(getEndOfLifeWarning(version, new Date(date))).toEqual(warning);

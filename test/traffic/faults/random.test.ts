@@ -94,7 +94,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("random membership change
         rate: 60,
       });
       try {
-        for (let index = 0; index < actions.length; ) {
+        for (let index = 0; index < actions.length;) {
           const batch = nextBatch(actions, index);
           await Promise.all(batch.map(perform));
           index += batch.length;

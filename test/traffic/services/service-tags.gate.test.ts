@@ -1,6 +1,6 @@
 import { spawnSync } from "node:child_process";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { openProxyDriver } from "../../../src/lb/balancer-resources.js";
 import type { BalancerConfig } from "../../../src/lb/config/config.js";
@@ -198,7 +198,7 @@ test.skipIf(missingPrograms("haproxy", "nginx").length > 0).each([
   async ({ kind, mode, numRuns }) => {
     const { prepare, checkArgs, unknownHostPool, emptyPool } = proxies[kind];
     let routedCount = 0;
-    const property = fc.asyncProperty(anyViews, async (views) => {
+    const property = fc.property(anyViews, async (views) => {
       const proxy = await prepare();
       const { config: file } = proxy.layout;
       try {

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   type RandomSource,
@@ -28,8 +28,8 @@ function* reference(seed: number, stream: number): Generator<number> {
 }
 
 describe("SeededRandom", () => {
-  test("matches the sfc32 reference for any seed and stream", () => {
-    fc.assert(
+  test("matches the sfc32 reference for any seed and stream", async () => {
+    await fc.assert(
       fc.property(fc.nat(0xffff_ffff), fc.nat(0xffff_ffff), (seed, stream) => {
         const expected = reference(seed, stream);
         const numbers = takeNumbers(new SeededRandom(seed, stream), 50);
@@ -69,8 +69,8 @@ describe("SeededRandom", () => {
 });
 
 describe("shuffle", () => {
-  test("preserves the set of items", () => {
-    fc.assert(
+  test("preserves the set of items", async () => {
+    await fc.assert(
       fc.property(fc.array(fc.integer()), fc.nat(), (items, seed) => {
         const shuffled = [...items];
         shuffle(new SeededRandom(seed), shuffled);

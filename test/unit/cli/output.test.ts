@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   escapeControlCharacters,
@@ -38,9 +38,9 @@ test.for([
   },
 );
 
-test("escapes all whitespace in a name so that it stays a single field", () => {
+test("escapes all whitespace in a name so that it stays a single field", async () => {
   expect(escapeControlsAndWhitespace("a b\u00a0c\u3000d\t")).toBe("a\\x20b\\u00a0c\\u3000d\\t");
-  fc.assert(
+  await fc.assert(
     fc.property(fc.string({ unit: anyCharacter, minLength: 1 }), (name) => {
       expect(`${escapeControlsAndWhitespace(name)} x`.split(/\s+/u)).toHaveLength(2);
     }),

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { computeSrvWeights } from "../../../src/dns/srv-weights.js";
 
@@ -13,9 +13,9 @@ test.for([
   expect([...computeSrvWeights(weights).values()]).toEqual(expected);
 });
 
-test("preserves any ratio within 5% for both nginx and HAProxy", () => {
+test("preserves any ratio within 5% for both nginx and HAProxy", async () => {
   const anyWeights = fc.array(fc.integer({ min: 1, max: 256 }), { minLength: 1, maxLength: 8 });
-  fc.assert(
+  await fc.assert(
     fc.property(anyWeights, (weights) => {
       const mapped = computeSrvWeights(weights);
       const largest = Math.max(...weights);

@@ -1,5 +1,5 @@
 import packet from "dns-packet";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   db1,
@@ -122,7 +122,7 @@ test.for([
   ["well-formed queries", anyQuery],
   ["mutated queries", mutatedQuery],
   ["arbitrary bytes", arbitraryBytes],
-] as const)("replies to %s parse with dns-packet and echo the question", ([, queries]) => {
+] as const)("replies to %s parse with dns-packet and echo the question", async ([, queries]) => {
   const property = fc.property(queries, (query) => {
     const reply = respondTo(query, { members })?.bytes;
     expect(reply === undefined).toBe(query.length < 12 || (query[2] as number) >= 0x80);
@@ -147,5 +147,5 @@ test.for([
     for (const record of authorities)
       expect(["gossipd", name]).toContain(record.name.toLowerCase());
   });
-  fc.assert(property, { numRuns: sampleSize(2_000) });
+  await fc.assert(property, { numRuns: sampleSize(2_000) });
 });

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { Verdict } from "../../../src/lb/model/verdict.js";
 import type { LbStatus } from "../../../src/lb/report/status.js";
@@ -82,7 +82,7 @@ test.for([
   expect(sanitizeOutput(output)).toBe(expected);
 });
 
-test("EventStreamReader parses the same events regardless of chunk boundaries", () => {
+test("EventStreamReader parses the same events regardless of chunk boundaries", async () => {
   const text =
     "retry: 1000\nid: 1-0\n\n: beat\n\nevent: member\nid: 1-1\ndata: {\r\ndata: }\r\n\r\ndata:x\n\nevent: deed\n\n";
   const expected = new EventStreamReader().read(text);
@@ -90,7 +90,7 @@ test("EventStreamReader parses the same events regardless of chunk boundaries", 
     { name: "member", data: "{\n}" },
     { name: "message", data: "x" },
   ]);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.integer({ min: 1, max: 9 }), { minLength: 90 }), (sizes) => {
       const reader = new EventStreamReader();
       const events = [];

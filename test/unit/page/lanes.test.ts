@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   type CellDetailLevel,
@@ -63,8 +63,8 @@ test.for<[number, number, CellDetailLevel]>([
   },
 );
 
-test("cells fit the available width and are wide enough for the names", () => {
-  fc.assert(
+test("cells fit the available width and are wide enough for the names", async () => {
+  await fc.assert(
     fc.property(
       fc.integer({ min: 160, max: 2_000 }),
       fc.array(fc.string({ minLength: 1, maxLength: 128 }), { minLength: 1, maxLength: 300 }),

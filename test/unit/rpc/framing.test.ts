@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { FramingError, MsgpackStreamReader, packMsgpackValues } from "../../../src/rpc/framing.js";
 
@@ -28,8 +28,8 @@ const value: fc.Arbitrary<unknown> = fc.letrec((tie) => ({
   ),
 })).value;
 
-test("round-trips values regardless of chunk boundaries", () => {
-  fc.assert(
+test("round-trips values regardless of chunk boundaries", async () => {
+  await fc.assert(
     fc.property(
       fc.array(value, { minLength: 1, maxLength: 5 }),
       fc.array(fc.integer({ min: 1, max: 700 }), { minLength: 1 }),
@@ -59,8 +59,8 @@ test("yields a value only when its last byte arrives", () => {
   }
 });
 
-test("throws nothing but FramingError on arbitrary bytes", () => {
-  fc.assert(
+test("throws nothing but FramingError on arbitrary bytes", async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 400 }), (bytes) => {
       const reader = new MsgpackStreamReader(200);
       reader.feed(bytes);

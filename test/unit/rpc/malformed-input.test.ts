@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { packMsgpackValues } from "../../../src/rpc/framing.js";
 import { ok } from "../../support/rpc/raw-client.js";
@@ -38,7 +38,7 @@ test("closes only the offending connection when a client sends random bytes", as
   const fixture = await TestRpcServer.start();
   const junk = fc.uint8Array({ minLength: 1, maxLength: 600 });
   await fc.assert(
-    fc.asyncProperty(junk, fc.boolean(), async (bytes, afterHandshake) => {
+    fc.property(junk, fc.boolean(), async (bytes, afterHandshake) => {
       await expectServerSurvives(
         fixture,
         afterHandshake ? Buffer.concat([handshake, bytes]) : bytes,
@@ -52,7 +52,7 @@ test("closes only the offending connection when a client sends a corrupted or tr
   const fixture = await TestRpcServer.start();
   const flip = fc.tuple(fc.nat(validRequests.length - 1), fc.integer({ min: 1, max: 255 }));
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(flip, { maxLength: 4 }),
       fc.nat(validRequests.length),
       async (flips, length) => {

@@ -1,5 +1,5 @@
 import { readFileSync } from "node:fs";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { estimateRttNanos } from "../../../src/base/cluster/coordinate-distance.js";
 import { SeededRandom } from "../../../src/base/random.js";
@@ -120,7 +120,7 @@ test("does not share the initial coordinate between clients", () => {
   expect(second.coordinate.vec).toEqual([0, 0, 0, 0, 0, 0, 0, 0]);
 });
 
-test("keeps the local coordinate valid for arbitrary peer input", () => {
+test("keeps the local coordinate valid for arbitrary peer input", async () => {
   const updateOf = (component: fc.Arbitrary<number>, rtt: fc.Arbitrary<number>, spread: number) =>
     fc.record({
       vec: fc.array(component, { minLength: 8 - spread, maxLength: 8 + spread }),
@@ -137,7 +137,7 @@ test("keeps the local coordinate valid for arbitrary peer input", () => {
     updateOf(plausible, fc.double({ min: 0, max: 10_000 }), 0),
   );
   let accepted = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(update, { maxLength: 50, size: "max" }), (updates) => {
       const client = new CoordinateClient("self", new SeededRandom(1));
       for (const { rtt, ...other } of updates) {

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { DedupBuffer, type DedupResult } from "../../../src/serf/dedup-buffer.js";
 import { LamportClock } from "../../../src/serf/lamport-clock.js";
@@ -85,13 +85,13 @@ test("does not evict a later Lamport time to make room for an earlier one", () =
   expect(add(5, "later", 8)).toBe("duplicate");
 });
 
-test("never accepts the same entry twice and never exceeds its capacity", () => {
+test("never accepts the same entry twice and never exceeds its capacity", async () => {
   const entry = fc.record({
     ltime: fc.nat(40),
     identity: fc.constantFrom("a", "b", "c"),
     weight: fc.integer({ min: 1, max: 5 }),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(entry, { maxLength: 200 }), (entries) => {
       const { add, recent } = setupBuffer({ capacity: 12 });
       const accepted = new Set<string>();

@@ -1,5 +1,5 @@
 import { readFileSync } from "node:fs";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { encodeSerfMessage } from "../../../src/wire/serf-codec.js";
 import type { SerfMessage } from "../../../src/wire/serf-messages.js";
@@ -17,11 +17,11 @@ function expectStillAlive(local: SerfHarness): void {
   expect(local.serf.local).toMatchObject({ name: "self", status: "alive" });
 }
 
-test("does not throw on user messages of random bytes", () => {
+test("does not throw on user messages of random bytes", async () => {
   const payload = fc
     .tuple(fc.nat(12), fc.uint8Array({ maxLength: 80 }))
     .map(([type, rest]) => Uint8Array.of(type, ...rest));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(payload, { maxLength: 40 }), (payloads) => {
       const local = new SerfHarness();
       for (const bytes of payloads) local.receiveSerfBytes(bytes);
@@ -31,7 +31,7 @@ test("does not throw on user messages of random bytes", () => {
   );
 });
 
-test("does not throw on corrupted or truncated copies of recorded messages", () => {
+test("does not throw on corrupted or truncated copies of recorded messages", async () => {
   const mutated = fc
     .tuple(
       fc.constantFrom(...recorded),
@@ -43,7 +43,7 @@ test("does not throw on corrupted or truncated copies of recorded messages", () 
       for (const [at, value] of changes) bytes[at % bytes.length] = value;
       return bytes.subarray(0, Math.max(1, end));
     });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(mutated, { maxLength: 40 }), (payloads) => {
       const local = new SerfHarness();
       for (const bytes of payloads) local.receiveSerfBytes(bytes);
@@ -127,8 +127,8 @@ const message: fc.Arbitrary<SerfMessage> = fc.oneof(
   fc.constant({ kind: "key-request", key: undefined } as const),
 );
 
-test("does not throw on well-formed messages with extreme field values", () => {
-  fc.assert(
+test("does not throw on well-formed messages with extreme field values", async () => {
+  await fc.assert(
     fc.property(fc.array(message, { maxLength: 60 }), (messages) => {
       const local = new SerfHarness();
       local.receiveAlive("a", 2);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { KeyReport } from "../../../src/base/cluster/key-report.js";
 import { OperatorError } from "../../../src/base/errors.js";
@@ -293,7 +293,7 @@ describe("key responses", () => {
     expect(reportForResponse(encodeSerfMessage({ ...response, keys })).keys.size).toBe(1_024);
   });
 
-  test("does not throw when a key response contains arbitrary bytes", () => {
+  test("does not throw when a key response contains arbitrary bytes", async () => {
     const valid = encodeSerfMessage({
       ...response,
       message: "note",
@@ -306,7 +306,7 @@ describe("key responses", () => {
       fc.uint8Array({ maxLength: 60 }).map((rest) => Uint8Array.of(8, ...rest)),
     );
     let withKeys = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(payload, (bytes) => {
         const report = reportForResponse(bytes);
         expect(report.numNodes).toBe(2);

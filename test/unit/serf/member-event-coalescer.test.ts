@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { formatAddress } from "../../../src/base/cluster/address.js";
 import type { Member, MemberEventKind } from "../../../src/base/cluster/member.js";
@@ -195,14 +195,14 @@ test("emits one event per kind, with members sorted by name and joins before fai
   ]);
 });
 
-test("keeps a handler's list of IPs correct when members reuse each other's IPs", () => {
+test("keeps a handler's list of IPs correct when members reuse each other's IPs", async () => {
   const step = fc.record({
     name: fc.constantFrom("a", "b", "c"),
     host: fc.nat(1),
     port: fc.nat(1),
     action: fc.nat(7),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 40, size: "max" }), (steps) => {
       const fixture = new Fixture();
       const running = new Map<string, Member>();
@@ -323,8 +323,8 @@ describe("arbitrary membership changes", () => {
     );
   }
 
-  test("lets a consumer reconstruct the exact membership without redundant events", () => {
-    fc.assert(
+  test("lets a consumer reconstruct the exact membership without redundant events", async () => {
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
         const fixture = new Fixture();
         const consumer = new EventConsumer();

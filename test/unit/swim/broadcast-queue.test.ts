@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test, vi } from "vitest";
 import { SeededRandom } from "../../../src/base/random.js";
 import { BroadcastQueue } from "../../../src/swim/broadcast-queue.js";
@@ -148,12 +148,12 @@ class ReferenceQueue {
   }
 }
 
-test("matches the reference model for any sequence of adds and takes", () => {
+test("matches the reference model for any sequence of adds and takes", async () => {
   const step = fc.oneof(
     fc.record({ length: fc.integer({ min: 1, max: 40 }), name: fc.integer({ min: 0, max: 12 }) }),
     fc.record({ budget: fc.integer({ min: 0, max: 120 }) }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 80, size: "max" }), (steps) => {
       const queue = createQueue(5);
       const model = new ReferenceQueue();

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { StreamId } from "../../../src/swim/host.js";
 import { maxHoldTime } from "../../../src/swim/transport/stream-manager.js";
@@ -136,8 +136,8 @@ function checkInvariants(bench: SwimHarness, lastIncarnation: number): void {
   }
 }
 
-test("keeps the member table consistent without throwing when it receives arbitrary packets", () => {
-  fc.assert(
+test("keeps the member table consistent without throwing when it receives arbitrary packets", async () => {
+  await fc.assert(
     fc.property(fc.array(fc.tuple(packet, fc.nat(900)), { maxLength: 25 }), (packets) => {
       const bench = SwimHarness.started();
       let incarnation = 1;
@@ -155,9 +155,9 @@ test("keeps the member table consistent without throwing when it receives arbitr
   );
 });
 
-test("closes every stream without throwing when it receives arbitrary bytes", () => {
+test("closes every stream without throwing when it receives arbitrary bytes", async () => {
   const piece = fc.integer({ min: 1, max: 80 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.tuple(stream, piece), { maxLength: 12 }), (streams) => {
       const bench = SwimHarness.started();
       const open = new Set<StreamId>();
@@ -178,9 +178,9 @@ test("closes every stream without throwing when it receives arbitrary bytes", ()
   );
 });
 
-test("ignores arbitrary unencrypted input when encryption is enabled", () => {
+test("ignores arbitrary unencrypted input when encryption is enabled", async () => {
   const keyring = new Keyring([text("0123456789abcdef")]);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.tuple(packet, stream), { maxLength: 8 }), (inputs) => {
       const bench = SwimHarness.started({ keyring });
       for (const [datagram, whole] of inputs) {

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { Bytes } from "../../../src/base/units.js";
 import { encodeQueryFilter } from "../../../src/wire/serf-codec.js";
 import type { QueryFilter, SerfMessage } from "../../../src/wire/serf-messages.js";

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { openPacket } from "../../../src/wire/envelope.js";
 import { DecodeError } from "../../../src/wire/errors.js";
@@ -120,8 +120,8 @@ function checkPacket(frame: Uint8Array): void {
 }
 
 describe("decoder fuzzing", () => {
-  test("decodes arbitrary packets within the limits or throws DecodeError", () => {
-    fc.assert(
+  test("decodes arbitrary packets within the limits or throws DecodeError", async () => {
+    await fc.assert(
       fc.property(fuzzInput, (bytes) => {
         for (const keyring of keyrings) {
           const frame = tryDecodeOrIgnore(() => openPacket(bytes, { keyring }));
@@ -133,9 +133,9 @@ describe("decoder fuzzing", () => {
     );
   });
 
-  test("gives the same result for an arbitrary stream whether whole or chunked", () => {
+  test("gives the same result for an arbitrary stream whether whole or chunked", async () => {
     const size = fc.integer({ min: 1, max: 200 });
-    fc.assert(
+    await fc.assert(
       fc.property(fuzzInput, size, (bytes, step) => {
         for (const keyring of keyrings) {
           const secrets = { keyring };
@@ -155,8 +155,8 @@ describe("decoder fuzzing", () => {
     );
   });
 
-  test("throws only DecodeError for arbitrary Serf messages, filters, tags and ack payloads", () => {
-    fc.assert(
+  test("throws only DecodeError for arbitrary Serf messages, filters, tags and ack payloads", async () => {
+    await fc.assert(
       fc.property(fuzzInput, (bytes) => {
         for (const payload of [bytes, bytes.subarray(1)]) {
           tryDecodeOrIgnore(() => decodeSerfMessage(payload));
@@ -171,11 +171,11 @@ describe("decoder fuzzing", () => {
     );
   });
 
-  test("never decompresses arbitrary LZW data beyond the limit", () => {
+  test("never decompresses arbitrary LZW data beyond the limit", async () => {
     const packed = fc
       .tuple(random.map(lzwCompress), fc.array(mutation, { maxLength: 4 }))
       .map(([bytes, mutations]) => mutations.reduce(mutate, bytes));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.oneof(random, packed), fc.nat(2_000), (bytes, limit) => {
         const plain = tryDecodeOrIgnore(() => lzwDecompress(bytes, limit));
         expect(plain?.length ?? 0).toBeLessThanOrEqual(limit);

@@ -1,5 +1,5 @@
 import { createHash } from "node:crypto";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { lzwCompress, lzwDecompress } from "../../../src/wire/lzw.js";
 import { expectBytes, hex, loadVectors, unhex } from "./vectors.js";
@@ -92,14 +92,14 @@ describe("LZW", () => {
     }
   });
 
-  test("round-trips arbitrary input", () => {
+  test("round-trips arbitrary input", async () => {
     const runs = fc.array(fc.tuple(fc.nat(255), fc.nat(400)), { maxLength: 60 });
     const repetitive = runs.map((all) =>
       Uint8Array.from(all.flatMap(([byte, count]) => new Array<number>(count).fill(byte))),
     );
     // About 4,000 bytes of noise take the code through every width and fill the dictionary.
     const noise = fc.uint8Array({ maxLength: 6_000, size: "max" });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.oneof(noise, repetitive), (plain) => {
         expectBytes(lzwDecompress(lzwCompress(plain), plain.length), plain);
       }),

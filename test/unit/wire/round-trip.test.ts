@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { packCompound } from "../../../src/wire/compound.js";
 import { openPacket, sealPacket } from "../../../src/wire/envelope.js";
@@ -30,7 +30,7 @@ const keyring = fc.constantFrom(undefined, new Keyring([capturedKey]));
 const nonce = (): Uint8Array => unhex("000102030405060708090a0b");
 
 describe("codec round trips", () => {
-  test("round-trips packets with any messages and envelope options", () => {
+  test("round-trips packets with any messages and envelope options", async () => {
     const messages = fc.array(packetMessage, { minLength: 1, maxLength: 10 });
     const sealing = fc.record({
       compression: fc.boolean(),
@@ -38,7 +38,7 @@ describe("codec round trips", () => {
       keyring,
       nonce: fc.constant(nonce),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(messages, sealing, (input, options) => {
         const frame = packCompound(input.map(encodePacketMessage));
         const result = decodePacket(openPacket(sealPacket(frame, options), options));
@@ -49,9 +49,9 @@ describe("codec round trips", () => {
     );
   });
 
-  test("round-trips compound messages nested inside compressed frames and other compound messages", () => {
+  test("round-trips compound messages nested inside compressed frames and other compound messages", async () => {
     const messages = fc.array(packetMessage, { minLength: 1, maxLength: 3 });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(messages, { minLength: 1, maxLength: 4 }), (groups) => {
         const compounds = groups.map((group) => packCompound(group.map(encodePacketMessage)));
         const frame = compressFrame(packCompound(compounds.map(compressFrame)));
@@ -60,13 +60,13 @@ describe("codec round trips", () => {
     );
   });
 
-  test("round-trips any stream message with any envelope options", () => {
+  test("round-trips any stream message with any envelope options", async () => {
     const sealing = fc.record({
       compression: fc.boolean(),
       keyring,
       nonce: fc.constant(nonce),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(streamMessage, sealing, (input, options) => {
         const reader = new StreamReader(options);
         expect(reader.feed(encodeStreamMessage(input, options))).toStrictEqual(input);
@@ -75,8 +75,8 @@ describe("codec round trips", () => {
     );
   });
 
-  test("round-trips every kind of Serf message", () => {
-    fc.assert(
+  test("round-trips every kind of Serf message", async () => {
+    await fc.assert(
       fc.property(serfMessage, (input) => {
         expect(decodeSerfMessage(encodeSerfMessage(input))).toStrictEqual(input);
       }),
@@ -84,24 +84,24 @@ describe("codec round trips", () => {
     );
   });
 
-  test("round-trips query filters", () => {
-    fc.assert(
+  test("round-trips query filters", async () => {
+    await fc.assert(
       fc.property(filter, (input) => {
         expect(decodeQueryFilter(encodeQueryFilter(input))).toStrictEqual(input);
       }),
     );
   });
 
-  test("round-trips tags", () => {
-    fc.assert(
+  test("round-trips tags", async () => {
+    await fc.assert(
       fc.property(tagMap, (input) => {
         expect(decodeTags(encodeTags(input, 5))).toEqual(input);
       }),
     );
   });
 
-  test("round-trips coordinates without loss of precision", () => {
-    fc.assert(
+  test("round-trips coordinates without loss of precision", async () => {
+    await fc.assert(
       fc.property(coordinate, (input) => {
         expect(decodeAckPayload(encodeAckPayload(input))).toStrictEqual(input);
       }),

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { encryptPayload } from "../../../src/wire/aead.js";
 import type { PacketSecurityConfig } from "../../../src/wire/envelope.js";
@@ -84,9 +84,9 @@ describe("StreamReader", () => {
     },
   );
 
-  test("decodes a message regardless of chunk boundaries and ignores trailing bytes", () => {
+  test("decodes a message regardless of chunk boundaries and ignores trailing bytes", async () => {
     const chunkSizes = fc.array(fc.nat(400), { minLength: 1, maxLength: 30 });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.constantFrom(...cases), chunkSizes, ({ sealing, message }, sizes) => {
         const bytes = concat(encodeStreamMessage(message, sealing), unhex("ffff00ff"));
         const reader = new StreamReader(sealing);

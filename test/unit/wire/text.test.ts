@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { decodeText, encodeText } from "../../../src/wire/text.js";
 import { anyCharacter } from "../../support/arbitraries.js";
@@ -40,12 +40,12 @@ describe("encodeText and decodeText", () => {
     },
   );
 
-  test("round-trips arbitrary bytes", () => {
+  test("round-trips arbitrary bytes", async () => {
     const bytes = fc.oneof(
       fc.uint8Array(),
       fc.array(fc.constantFrom(0x61, 0x80, 0x9f, 0xa0, 0xbf, 0xc2, 0xe0, 0xed, 0xf0, 0xf4, 0xff)),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(bytes, (values) => {
         const input = Uint8Array.from(values);
         expect(hex(encodeText(decodeText(input)))).toBe(hex(input));
@@ -54,8 +54,8 @@ describe("encodeText and decodeText", () => {
     );
   });
 
-  test("encodes well-formed strings as plain UTF-8", () => {
-    fc.assert(
+  test("encodes well-formed strings as plain UTF-8", async () => {
+    await fc.assert(
       fc.property(fc.string({ unit: anyCharacter }), (text) => {
         expect(hex(encodeText(text))).toBe(Buffer.from(text).toString("hex"));
         expect(decodeText(encodeText(text))).toBe(text);

@@ -208,7 +208,7 @@ export class TcpStreamTransport {
   #attach(stream: StreamId, socket: Socket, peer: Address): void {
     this.#open.set(stream, socket);
     this.#sockets.add(socket);
-    socket.on("data", (chunk) => {
+    socket.on("data", (chunk: Buffer) => {
       if (this.#open.has(stream)) this.#handler?.receive(stream, chunk);
     });
     socket.on("end", () => {

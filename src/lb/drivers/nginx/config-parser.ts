@@ -87,7 +87,7 @@ function unquote(token: string): string {
 function findLuaBlockEnd(text: string, start: number): number {
   const tokens = new RegExp(luaTokenPattern);
   tokens.lastIndex = start;
-  for (let depth = 1; depth > 0; ) {
+  for (let depth = 1; depth > 0;) {
     const token = tokens.exec(text)?.[0];
     if (token === undefined) return text.length;
     if (token === "{") depth += 1;

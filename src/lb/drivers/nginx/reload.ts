@@ -102,7 +102,7 @@ export async function waitForConfigGeneration(
   timeout: Millis,
 ): Promise<void> {
   const deadline = performance.now() + timeout;
-  for (let matches = 0; matches < requiredMatches; ) {
+  for (let matches = 0; matches < requiredMatches;) {
     const response = await fetchGeneration(url).catch((error: unknown) => error);
     if (typeof response === "string" && matchesGeneration(text, response)) {
       matches += 1;

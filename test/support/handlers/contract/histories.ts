@@ -1,6 +1,6 @@
 /** Generates what happens to a cluster and to the agent that runs the handlers. */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { Millis } from "../../../../src/base/units.js";
 
 /** What a new server takes over from the last one that has stopped. */

@@ -1,6 +1,6 @@
 /** Generates handler configurations as users write them. `site.ts` models what the scripts do. */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { Millis } from "../../../../src/base/units.js";
 
 const changes = "member-join,member-leave,member-failed";

@@ -1,6 +1,6 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { throwConfigError } from "../../../../src/agent/config/config-errors.js";
 import { readConfigPaths } from "../../../../src/agent/config/config-file.js";
@@ -56,10 +56,10 @@ describe.for(readers)("text encodings of the $file", ({ file, read, text }) => {
     return path;
   };
 
-  test("parses to the same result regardless of byte order mark, line endings and trailing whitespace", () => {
+  test("parses to the same result regardless of byte order mark, line endings and trailing whitespace", async () => {
     const parse = (path: string) => JSON.stringify(read(path)).replaceAll(path, "");
     const expected = parse(writeTempFile(text));
-    fc.assert(
+    await fc.assert(
       fc.property(encodings, lineEnds, endings, (encode, lineEnd, ending) => {
         const content = `${text.trimEnd()}${ending}`.replaceAll("\n", lineEnd);
         expect(parse(writeTempFile(encode(content)))).toBe(expected);

@@ -1,6 +1,6 @@
 import { chmodSync, mkdirSync, readdirSync, readFileSync, statSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { nodeSnapshotFileSystem } from "../../../../src/agent/disk/snapshot-disk.js";
 import {
@@ -57,7 +57,7 @@ class TestSnapshot {
 
   async advance(duration: number) {
     const end = this.#now + duration;
-    for (let due = this.#timers.deadline(); due !== undefined && due <= end; ) {
+    for (let due = this.#timers.deadline(); due !== undefined && due <= end;) {
       this.#now = Math.max(this.#now, due);
       this.#timers.runDue(this.#now);
       await this.disk.settle();
@@ -479,7 +479,7 @@ const initialContents = fc.constantFrom("", `${longFile}alive: a 10.0.1.1:7946\n
 
 const forAllCrashes = (check: (scenario: Scenario) => Promise<void>): Promise<void> =>
   fc.assert(
-    fc.asyncProperty(
+    fc.property(
       initialContents,
       fc.array(step, { maxLength: 30 }),
       fc.nat(900),
@@ -505,7 +505,7 @@ test("after a power failure at any point, recovers a prefix of the records that 
 
 test("never leaves a partial line on a full disk and writes everything once space is available", async () => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       initialContents,
       fc.array(fullDiskStep, { maxLength: 40 }),
       async (initialContent, steps) => {

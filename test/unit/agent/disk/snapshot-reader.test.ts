@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { replayChunks } from "../../../../src/agent/disk/snapshot-reader.js";
 import { replaySnapshot } from "../../../../src/serf/snapshot/snapshot-replay.js";
@@ -6,10 +6,10 @@ import { replaySnapshot } from "../../../../src/serf/snapshot/snapshot-replay.js
 const compacted = "alive: wéb 10.0.0.1:7946\nclock: 3\nevent-clock: 2\nquery-clock: 1\n";
 const lines = [compacted, "alive: 日本 [::1]:7946\n", "not-alive: wéb\n", "leave\n", "junk\n"];
 
-test("replays a file in the same way wherever its chunks end", () => {
+test("replays a file in the same way wherever its chunks end", async () => {
   const file = fc.array(fc.constantFrom(...lines));
   const torn = fc.constantFrom("", "clock: 4");
-  fc.assert(
+  await fc.assert(
     fc.property(file, torn, fc.integer({ min: 1, max: 80 }), (parts, rest, size) => {
       const bytes = Buffer.from(parts.join("") + rest);
       const chunks = Array.from({ length: Math.ceil(bytes.length / size) }, (_, index) =>

@@ -1,5 +1,5 @@
 import { createHash } from "node:crypto";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   handleMemberHistoryQuery,
@@ -215,25 +215,25 @@ describe("gossipd-why responses", () => {
     expect(new FakeResponder(170).query().bytes).toBe(0);
   });
 
-  test("sends no response to a malformed request", () => {
+  test("sends no response to a malformed request", async () => {
     const responder = new FakeResponder();
     responder.record(lost("web"));
     for (const text of ["", "{", "[]", '{"node":7}', '{"node":"web","within":-1,"page":0}']) {
       expect(responder.handleRaw(encodeText(text)), text).toBeUndefined();
     }
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (junk) => {
         expect(responder.handleRaw(junk)).toBeUndefined();
       }),
     );
   });
 
-  test("answers a request with arbitrary fields within the size limit, or not at all", () => {
+  test("answers a request with arbitrary fields within the size limit, or not at all", async () => {
     const responder = new FakeResponder();
     responder.record(lost("web"));
     const requests = [0, 1].map((page) => ({ node: "web", within: 60_000, page }));
     let answered = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(mutatedJson(...requests), (request) => {
         const response = responder.handleRaw(encodeText(JSON.stringify(request)));
         if (response === undefined) return;
@@ -276,8 +276,8 @@ describe("parsing untrusted gossipd-why responses", () => {
     }
   });
 
-  test("does not throw when parsing an arbitrary response", () => {
-    fc.assert(
+  test("does not throw when parsing an arbitrary response", async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 300 }), (junk) => {
         expect(parseWhyResponse(decompressJson(junk, dictionary), "web", 0)).toBeUndefined();
       }),
@@ -288,7 +288,7 @@ describe("parsing untrusted gossipd-why responses", () => {
       ["+", 5, 0.25],
     ];
     const kinds = new Set<string>();
-    fc.assert(
+    await fc.assert(
       fc.property(fc.oneof(fc.jsonValue(), mutatedJson({ v: 1, reach: 1, items })), (value) => {
         for (const { kind } of parseWhyResponse(value, "web", 0)?.items ?? []) kinds.add(kind);
       }),

@@ -1,5 +1,5 @@
 import { isIP } from "node:net";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   bytesEqual,
@@ -84,13 +84,13 @@ describe("formatIp and parseIp", () => {
     expect(parseIp(text)).toBeUndefined();
   });
 
-  test("round-trips any IP address through a string that net.isIP accepts", () => {
+  test("round-trips any IP address through a string that net.isIP accepts", async () => {
     const ip = fc.oneof(
       fc.uint8Array({ minLength: 4, maxLength: 4 }),
       fc.array(fc.constantFrom(0, 0, 0, 1, 0xff), { minLength: 16, maxLength: 16 }),
       fc.uint8Array({ minLength: 16, maxLength: 16 }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(ip, (input) => {
         const ipBytes = Uint8Array.from(input);
         const text = formatIp(ipBytes);
@@ -101,7 +101,7 @@ describe("formatIp and parseIp", () => {
     );
   });
 
-  test("accepts exactly the strings that net.isIP accepts", () => {
+  test("accepts exactly the strings that net.isIP accepts", async () => {
     const part = fc.constantFrom(
       "0",
       "1",
@@ -117,7 +117,7 @@ describe("formatIp and parseIp", () => {
     );
     const text = fc.array(part, { maxLength: 10 }).map((parts) => parts.join(""));
     const colons = fc.array(part, { maxLength: 10 }).map((parts) => parts.join(":"));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.oneof(text, colons), (input) => {
         expect(parseIp(input)?.length).toBe({ 0: undefined, 4: 4, 6: 16 }[isIP(input)]);
       }),

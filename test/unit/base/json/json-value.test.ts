@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { OperatorError } from "../../../../src/base/errors.js";
 import { tryParseJson } from "../../../../src/base/json/json-object.js";
@@ -62,12 +62,12 @@ test.for([
   expect(() => parseFirstJsonValue(text)).toThrow(new OperatorError(message));
 });
 
-test("accepts the same sequences of JSON tokens as JSON.parse", () => {
+test("accepts the same sequences of JSON tokens as JSON.parse", async () => {
   const character = fc.constantFrom(...'[[]]{{}},,::""\\u0123-+.eE tfn \n/*\u00a0');
   const token = fc.constantFrom("true", "null", '"a"', '"a":', "1", "-0.5e3", "[", "]", "{", "}");
   const sequences = fc.array(fc.oneof(character, token), { maxLength: 12 });
   const texts = sequences.map((parts) => `[${parts.join("")}]`);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(texts, fc.json({ maxDepth: 3 })), (text) => {
       const valueEnd = findJsonLayout(text)?.valueEnd;
       if (tryParseJson(text) !== undefined) expect(valueEnd).toBe(text.length);

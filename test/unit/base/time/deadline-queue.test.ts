@@ -1,10 +1,10 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { DeadlineQueue } from "../../../../src/base/time/deadline-queue.js";
 
-test("pops items in time order, and in insertion order for equal times", () => {
+test("pops items in time order, and in insertion order for equal times", async () => {
   const times = fc.array(fc.integer({ min: 0, max: 20 }), { maxLength: 3_000 });
-  fc.assert(
+  await fc.assert(
     fc.property(times, (instants) => {
       const queue = new DeadlineQueue<string>();
       const items = instants.map((at, order) => ({ at, text: `${at} ${order}` }));

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { TimerQueue } from "../../../../src/base/time/timers.js";
 
@@ -57,9 +57,9 @@ describe("TimerQueue", () => {
     expect(queue.deadline()).toBe(11);
   });
 
-  test("matches a sorted-list model for any sequence of operations", () => {
+  test("matches a sorted-list model for any sequence of operations", async () => {
     const step = fc.oneof(fc.record({ at: fc.nat(100) }), fc.record({ run: fc.nat(120) }));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 200 }), (steps) => {
         const queue = new TimerQueue();
         const called: number[] = [];
@@ -88,9 +88,9 @@ describe("TimerQueue", () => {
 });
 
 describe("TimerQueue.cancellableAt", () => {
-  test("runs the remaining timers in order after arbitrary cancellations", () => {
+  test("runs the remaining timers in order after arbitrary cancellations", async () => {
     const timer = fc.record({ when: fc.nat(20), cancelAt: fc.option(fc.nat(25)) });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(timer, { maxLength: 200, size: "max" }), (timers) => {
         const queue = new TimerQueue();
         const called: number[] = [];

@@ -1,7 +1,7 @@
 import { execFileSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   formatMembersAsHostsFile,
@@ -52,9 +52,9 @@ describe("members -format=csv", () => {
     );
   });
 
-  test("produces exactly one record with six cells for any member name and tags", () => {
+  test("produces exactly one record with six cells for any member name and tags", async () => {
     const record = /^(?:(?:"(?:[^"]|"")*"|[^",\r\n]*)(?:,|$)){6}$/;
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.string({ unit: anyCharacter }),
         fc.string({ unit: anyCharacter }),

@@ -1,5 +1,5 @@
 import { readFileSync } from "node:fs";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { minutes } from "../../../../src/base/units.js";
 import { formatLines } from "../../../support/handlers/contract/cluster.js";
@@ -129,7 +129,7 @@ function expectNoViolation(world: World, [first]: readonly string[]): void {
 test("a pool's whole-list script keeps its servers through every failure, and ends with the rotation", {
   timeout: 0,
 }, async () => {
-  const property = fc.asyncProperty(wholeListSetups, wholeListHistories, async (setup, history) => {
+  const property = fc.property(wholeListSetups, wholeListHistories, async (setup, history) => {
     const world = new World(setup);
     const violations: string[] = [];
     world.onStep = () => violations.push(...checkConfirmations(world));
@@ -162,7 +162,7 @@ test("scripts for Serf get their events in order, and end with the right list un
 }, async () => {
   const numRuns = getHistoryCount(400);
   const excused: { quote: string; isWrong: boolean }[] = [];
-  const property = fc.asyncProperty(serfSetups, histories, async (setup, history) => {
+  const property = fc.property(serfSetups, histories, async (setup, history) => {
     const world = new World(setup);
     await world.play(history);
     await world.settle(minutes(10));
@@ -203,14 +203,14 @@ async function expectRightFinalList(setup: Setup, history: History): Promise<voi
 test("a rolling restart behind a slow first handler ends with every server in the proxy", {
   timeout: 0,
 }, async () => {
-  const property = fc.asyncProperty(slowFirstHandlerSetups, rollingRestarts, expectRightFinalList);
+  const property = fc.property(slowFirstHandlerSetups, rollingRestarts, expectRightFinalList);
   await fc.assert(property, { numRuns: getHistoryCount(100) });
 });
 
 test("a separate reload after a slow writer ends with the rotation, however quickly servers depart and return", {
   timeout: 0,
 }, async () => {
-  const property = fc.asyncProperty(slowWriterSetups, churnHistories, expectRightFinalList);
+  const property = fc.property(slowWriterSetups, churnHistories, expectRightFinalList);
   await fc.assert(property, {
     numRuns: getHistoryCount(1_000),
     examples: [returnsAfterPassedJoin, replacementsAtReusedAddresses],
@@ -241,7 +241,7 @@ test.for([
   { timeout: 0 },
   async ({ fields, repeats }) => {
     const setups = separateReloadSetups(fields);
-    const property = fc.asyncProperty(setups, historiesWithoutRestart, async (setup, history) => {
+    const property = fc.property(setups, historiesWithoutRestart, async (setup, history) => {
       const world = new World(setup);
       await world.play(history);
       await world.settle(minutes(10));

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { formatIp } from "../../../../src/base/cluster/address.js";
 import { createTestSerfContext, runTimers } from "../../../support/cluster/serf-context.js";
@@ -137,18 +137,15 @@ const actions = fc.oneof(
 test("slow and failing scripts end up with the right members, addresses and user events despite reloads", async () => {
   const numRuns = sampleSize(1_000);
   let merged = 0;
-  const property = fc.asyncProperty(
-    fc.array(actions, { maxLength: 80, size: "max" }),
-    async (steps) => {
-      const world = new World();
-      for (const [name, ...args] of [["reload", []], ...steps, ["settle"]]) {
-        await world[name](...args);
-        await world.site.advance(0);
-      }
-      expect(world.states).toEqual({ pair: world.expected, all: world.expected });
-      merged += world.site.hub.counters.merged;
-    },
-  );
+  const property = fc.property(fc.array(actions, { maxLength: 80, size: "max" }), async (steps) => {
+    const world = new World();
+    for (const [name, ...args] of [["reload", []], ...steps, ["settle"]]) {
+      await world[name](...args);
+      await world.site.advance(0);
+    }
+    expect(world.states).toEqual({ pair: world.expected, all: world.expected });
+    merged += world.site.hub.counters.merged;
+  });
   await fc.assert(property, { numRuns });
   expect(merged).toBeGreaterThan(numRuns);
 });

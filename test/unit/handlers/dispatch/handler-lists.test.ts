@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { SeededRandom } from "../../../../src/base/random.js";
 import { minutes, seconds } from "../../../../src/base/units.js";
@@ -103,7 +103,7 @@ describe("member list built from handler events", () => {
     const numRuns = sampleSize(200);
     let merged = 0;
     await fc.assert(
-      fc.asyncProperty(steps, fc.nat(), async (sequence, seed) => {
+      fc.property(steps, fc.nat(), async (sequence, seed) => {
         const history = new MembershipScenario();
         const { node, serf } = history.lone;
         const scripts = serverListFilters.map(

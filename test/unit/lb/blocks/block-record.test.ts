@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   formatBlockRecord,
@@ -6,9 +6,9 @@ import {
   stripBlockRecords,
 } from "../../../../src/lb/blocks/block-record.js";
 
-test("a record round-trips, in lines of at most 100 characters", () => {
+test("a record round-trips, in lines of at most 100 characters", async () => {
   const items = fc.array(fc.stringMatching(/^[\w.:/-]{1,20}$/), { maxLength: 40, size: "max" });
-  fc.assert(
+  await fc.assert(
     fc.property(items, items, (owns, adopted) => {
       const kept = { weight: 100, mode: "reload", cookies: "off", options: ["a=1", "b=2"] };
       const lines = formatBlockRecord({ kept, owns, adopted });

@@ -1,6 +1,6 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { openProxyDriver } from "../../../../src/lb/balancer-resources.js";
 import { isRecordLine } from "../../../../src/lb/blocks/block-record.js";
@@ -186,7 +186,7 @@ describe("rendering with malicious member names and tags", () => {
       const config = createConfig("haproxy", tempDir(), { mode, slots: 4 });
       const file = files.haproxy ?? "";
       await fc.assert(
-        fc.asyncProperty(anyMembers, async (view) => {
+        fc.property(anyMembers, async (view) => {
           const desired = decideDesiredState(config, view);
           expectValidServers(desired, view);
           const rendered = await render(config, file, desired);
@@ -217,7 +217,7 @@ describe("rendering with malicious member names and tags", () => {
     const pools = [{ name: "web", members: "role=web", required_tags: ["zone"], weight: 100 }];
     const config = createConfig("nginx", tempDir(), { pools });
     await fc.assert(
-      fc.asyncProperty(anyMembers, async (view) => {
+      fc.property(anyMembers, async (view) => {
         const desired = decideDesiredState(config, view);
         const rendered = await render(config, configWithMarkers, desired);
         const blockLines = findManagedBlocks(rendered, ["web"])[0]?.lines ?? [];
@@ -250,7 +250,7 @@ describe("rendering with malicious member names and tags", () => {
       writeFileSync(template, `first {{ pools.size }}\n${loop}second\n`);
       const config = createConfig(kind, directory, { template });
       await fc.assert(
-        fc.asyncProperty(anyMembers, async (view) => {
+        fc.property(anyMembers, async (view) => {
           const desired = decideDesiredState(config, view);
           const rendered = await render(
             config,

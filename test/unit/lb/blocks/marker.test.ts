@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../../../src/base/errors.js";
 import {
@@ -134,7 +134,7 @@ test.for(["a\nb", "a\r", "  # gossipd end web", "# gossipd begin"])(
   },
 );
 
-test("replaceManagedBlocks preserves the bytes outside the markers and is idempotent", () => {
+test("replaceManagedBlocks preserves the bytes outside the markers and is idempotent", async () => {
   const end = fc.constantFrom("\n", "\r\n");
   const unmanaged = fc
     .array(fc.tuple(fc.string({ unit: anyCharacter, maxLength: 20 }), end), { maxLength: 4 })
@@ -144,7 +144,7 @@ test("replaceManagedBlocks preserves the bytes outside the markers and is idempo
   const indent = fc.constantFrom("", "  ", "\t", " \t ");
   const line = fc.constantFrom("", "server a 1.2.3.4:80", "# note", "\tx ");
   const lines = fc.array(line, { maxLength: 4 });
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.record({
         before: unmanaged,

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { getResponseCapacityBytes } from "../../../../src/base/cluster/response-size.js";
 import { OperatorError } from "../../../../src/base/errors.js";
@@ -252,7 +252,7 @@ describe("lb-order", () => {
   });
 });
 
-test("handles arbitrary payloads without throwing or exceeding the response limit", () => {
+test("handles arbitrary payloads without throwing or exceeding the response limit", async () => {
   const balancers = new FakeLoadBalancer(createStatus("edge"));
   balancers.drainResponses.push({
     balancer: "edge",
@@ -273,7 +273,7 @@ test("handles arbitrary payloads without throwing or exceeding the response limi
     nearlyValid.map((value) => bytes(JSON.stringify(value))),
   );
   const parsed = { drains: 0, statuses: 0 };
-  fc.assert(
+  await fc.assert(
     fc.property(payload, (raw) => {
       for (const name of ["lb-drained", "lb-status", "lb-order"])
         expect(Buffer.byteLength(balancers.query(name, raw) ?? "")).toBeLessThanOrEqual(1_000);
@@ -286,13 +286,13 @@ test("handles arbitrary payloads without throwing or exceeding the response limi
   expect(Math.min(parsed.drains, parsed.statuses)).toBeGreaterThan(0);
 });
 
-test("every response fits in the size limit with its envelope, for any names and reasons", () => {
+test("every response fits in the size limit with its envelope, for any names and reasons", async () => {
   const name = fc.integer({ min: 1, max: 128 }).map((length) => "n".repeat(length));
   const text = fc
     .tuple(fc.constantFrom("a", "é", "語", '"', "\u001b"), fc.integer({ min: 1, max: 1_200 }))
     .map(([character, count]) => character.repeat(count));
   const limits = fc.constantFrom(600, 1_024);
-  fc.assert(
+  await fc.assert(
     fc.property(
       name,
       fc.array(name, { minLength: 1, maxLength: 30 }),

@@ -1,6 +1,6 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, describe, expect, test } from "vitest";
 import { OperatorError } from "../../../../src/base/errors.js";
 import type { LbConfig } from "../../../../src/lb/config/config.js";
@@ -565,13 +565,13 @@ describe("decodeLbConfig fuzzing", () => {
     ),
   }));
 
-  test("returns a configuration or throws OperatorError for arbitrary JSON", () => {
+  test("returns a configuration or throws OperatorError for arbitrary JSON", async () => {
     const nearlyValid = mutatedJson(
       configWith({ port: 80, name: "web" }, { governor: { quiet: "1s" } }, { settle_time: "1s" }),
       configWith({}, { kind: "nginx" }, { virtual_ip: { address: "192.0.2.10/24", port: 80 } }),
     );
     let accepted = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(fc.oneof(fc.jsonValue(), keyed.value, nearlyValid), (value) => {
         try {
           expect(decode(JSON.parse(JSON.stringify(value))).balancers.length).toBeGreaterThan(0);
@@ -589,9 +589,9 @@ describe("decodeLbConfig fuzzing", () => {
     expect(accepted).toBeGreaterThan(10);
   });
 
-  test("includes the offending key's path in every validation error for a fuzzed pool config", () => {
+  test("includes the offending key's path in every validation error for a fuzzed pool config", async () => {
     const keys = ["members", "port", "probe", "exclusive", "on_suspect", "drain_limit", "name"];
-    fc.assert(
+    await fc.assert(
       fc.property(fc.constantFrom(...keys), fc.jsonValue(), (key, value) => {
         for (const message of validationErrors(configWith({ [key]: value }))) {
           expect(message).toMatch(/^balancers\[0\]\.pools\[0\]\.\w+/);

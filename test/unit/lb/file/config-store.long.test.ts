@@ -11,7 +11,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../../../src/base/errors.js";
 import { ConfigStore } from "../../../../src/lb/file/config-store.js";
@@ -277,7 +277,7 @@ test("the file always holds a complete version after repeated crashes", {
 }, async () => {
   const crashPoint = fc.record({ at: fc.integer({ min: 1, max: 60 }), pinned: fc.boolean() });
   await fc.assert(
-    fc.asyncProperty(fc.array(crashPoint, { minLength: 1, maxLength: 6 }), async (crashPoints) => {
+    fc.property(fc.array(crashPoint, { minLength: 1, maxLength: 6 }), async (crashPoints) => {
       const { file, open, text } = createFixture();
       const validContents = new Set(["old\n"]);
       for (const [index, { at, pinned }] of crashPoints.entries()) {

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   filterSafeMemberTags,
@@ -130,8 +130,8 @@ test("accepts only single printable tokens as template tag values", () => {
   expect([...filterSafeMemberTags(tags)]).toEqual([["zone", "a"]]);
 });
 
-test("sanitizeLine turns arbitrary text into one printable line of bounded length", () => {
-  fc.assert(
+test("sanitizeLine turns arbitrary text into one printable line of bounded length", async () => {
+  await fc.assert(
     fc.property(fc.string({ unit: anyCharacter, maxLength: 500 }), fc.nat(100), (text, limit) => {
       const line = sanitizeLine(text, limit);
       expect(line).not.toMatch(/(?!\p{Join_Control})[\p{C}\p{Zl}\p{Zp}]/u);

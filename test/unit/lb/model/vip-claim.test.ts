@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { decodeLbConfig } from "../../../../src/lb/config/config-file.js";
 import {
@@ -27,13 +27,13 @@ test.for([
   expect(parseVipClaim(text)).toBeUndefined();
 });
 
-test("computes a valid next virtual IP election term whatever a peer's claim tag contains", () => {
+test("computes a valid next virtual IP election term whatever a peer's claim tag contains", async () => {
   const maxTerm = 2 ** 40;
   const term = fc.oneof(fc.nat(), fc.integer({ min: maxTerm - 1, max: maxTerm + 1 }), fc.string());
   const state = fc.constantFrom("holds", "yields", "ready", "held", "unfit", "owns");
   const tag = fc.tuple(state, term).map((fields) => `192.0.2.10 ${fields.join(" ")}`);
   const parsedTerms = new Set<number>();
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(fc.string(), tag), (text) => {
       const known = parseVipClaim(text)?.term ?? 0;
       parsedTerms.add(known);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { BalancerConfig, PoolConfig } from "../../../../src/lb/config/config.js";
 import type { LbMember } from "../../../../src/lb/model/membership-view.js";
@@ -283,9 +283,9 @@ describe("ExclusivePoolPolicy", () => {
 
   test.for(["hold", "refuse"] as const)(
     "never has two primaries in rotation and disables the previous one on failover (%s)",
-    (noPrimary) => {
+    async (noPrimary) => {
       const config = withPrimary({ exclusive: { epochTag: "role_epoch", noPrimary } });
-      fc.assert(
+      await fc.assert(
         fc.property(fc.array(anyStep, { maxLength: 80 }), (steps) => {
           const members = new Map<string, LbMember>();
           const harness = new PolicyHarness(config, []);

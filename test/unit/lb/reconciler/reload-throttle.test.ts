@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { Instant } from "../../../../src/base/units.js";
 import type { ReloadThrottleConfig } from "../../../../src/lb/config/config.js";
@@ -195,12 +195,12 @@ function simulateReloads(
 describe("ReloadThrottle: storms", () => {
   const bound = 10_000 * 1.2;
 
-  test("reloads at most 3 times for 200 changes in 10 s and applies each within 12 s", () => {
+  test("reloads at most 3 times for 200 changes in 10 s and applies each within 12 s", async () => {
     const storms = fc.array(fc.integer({ min: 0, max: 10_000 }), {
       minLength: 200,
       maxLength: 200,
     });
-    fc.assert(
+    await fc.assert(
       fc.property(storms, fc.string(), (times, name) => {
         const changes = times.toSorted((a, b) => a - b);
         const reloads = simulateReloads(createThrottle(name), changes, 0);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   type MemberDigestEntry,
@@ -129,8 +129,8 @@ function fetchAllPages(view: MemberListDigest, buckets: readonly number[], maxBy
 describe("member list query", () => {
   const allBuckets = Array.from({ length: memberListBucketCount }, (_, index) => index);
 
-  test("pagination returns every member exactly once", () => {
-    fc.assert(
+  test("pagination returns every member exactly once", async () => {
+    await fc.assert(
       fc.property(entries, (members) => {
         const view = new MemberListDigest(members);
         const listed = fetchAllPages(view, allBuckets, 850);
@@ -143,8 +143,8 @@ describe("member list query", () => {
     );
   });
 
-  test("a page stays within the size limit unless a single entry exceeds it", () => {
-    fc.assert(
+  test("a page stays within the size limit unless a single entry exceeds it", async () => {
+    await fc.assert(
       fc.property(entries, fc.string({ maxLength: 5 }), (members, after) => {
         const request = encodeMemberListRequest({ ask: "list", buckets: allBuckets, after });
         const text = handleMemberListRequest(request, new MemberListDigest(members), 850) ?? "";
@@ -178,7 +178,7 @@ describe("member list query", () => {
     ).toEqual([{ member: "web-0", what: "tags", here: "role=web", there: "", remembered: false }]);
   });
 
-  test("handles malformed member list requests and responses without throwing", () => {
+  test("handles malformed member list requests and responses without throwing", async () => {
     const view = new MemberListDigest(threeMembers);
     const requests = [
       { ask: "digest" },
@@ -200,7 +200,7 @@ describe("member list query", () => {
       parseMemberListPageResponse,
     ];
     const accepting = new Set<unknown>();
-    fc.assert(
+    await fc.assert(
       fc.property(junk, (text) => {
         for (const parse of parsers) if (parse(text) !== undefined) accepting.add(parse);
       }),

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { RE2JS } from "re2js";
 import { expect, test } from "vitest";
 import {
@@ -73,9 +73,9 @@ test.for([
   expect(estimateRegexCost(expression)).toBe(cost);
 });
 
-test("never throws for an arbitrary expression", () => {
+test("never throws for an arbitrary expression", async () => {
   const piece = fc.constantFrom(..."ab()[]{}|*+?^$.\\-:,19QE".split(""), "{9,99}", "[^", "(?:");
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(piece, { maxLength: 60 }), (pieces) => {
       const pattern = new PatternCache().compile(pieces.join(""));
       expect(typeof (pattern?.test("aab1") ?? false)).toBe("boolean");
@@ -83,7 +83,7 @@ test("never throws for an arbitrary expression", () => {
   );
 });
 
-test("compiles a simple expression to a native RegExp that matches like RE2", () => {
+test("compiles a simple expression to a native RegExp that matches like RE2", async () => {
   const stringOf = (...units: string[]) =>
     fc.string({ unit: fc.constantFrom(...units), maxLength: 3 });
   const expressions = fc
@@ -95,7 +95,7 @@ test("compiles a simple expression to a native RegExp that matches like RE2", ()
     expect(pattern).toBeInstanceOf(RegExp);
     expect(pattern.test(text)).toBe(RE2JS.compile(expression).test(text));
   });
-  fc.assert(matchesLikeRe2, { numRuns: 2_000 });
+  await fc.assert(matchesLikeRe2, { numRuns: 2_000 });
 });
 
 test.for([

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../../../src/base/errors.js";
 import { seconds } from "../../../../src/base/units.js";
@@ -334,7 +334,7 @@ describe("query responses", () => {
     expect(second.done).toHaveLength(1);
   });
 
-  test("for arbitrary replies, delivers at most one ack and one response per sender and ends the query once", () => {
+  test("for arbitrary replies, delivers at most one ack and one response per sender and ends the query once", async () => {
     const reply = fc.record({
       right: fc.constantFrom("none", "ltime", "id", "both", "both"),
       from: fc.constantFrom("self", "peer2", "peer3", "", "long".repeat(60)),
@@ -343,7 +343,7 @@ describe("query responses", () => {
       wait: fc.constantFrom(0, 0, 0, 1, 250),
       end: fc.nat(40),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(reply, { maxLength: 60 }), (replies) => {
         const { lone: local, asked: results, reply: valid } = startQuery({ timeout: 800 });
         let countAtEnd = 0;

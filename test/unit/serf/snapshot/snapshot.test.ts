@@ -1,5 +1,5 @@
 import { readFileSync } from "node:fs";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { formatAddress } from "../../../../src/base/cluster/address.js";
 import {
@@ -168,8 +168,8 @@ const record: fc.Arbitrary<SnapshotRecord> = fc.oneof(
   fc.constant({ kind: "leave" as const }),
 );
 
-test("round-trips any record", () => {
-  fc.assert(
+test("round-trips any record", async () => {
+  await fc.assert(
     fc.property(record, (entry) => {
       const line = formatSnapshotRecord(entry);
       expect(line?.endsWith("\n")).toBe(true);
@@ -178,8 +178,8 @@ test("round-trips any record", () => {
   );
 });
 
-test("replays a compacted snapshot to the same state", () => {
-  fc.assert(
+test("replays a compacted snapshot to the same state", async () => {
+  await fc.assert(
     fc.property(fc.array(record), (records) => {
       const text = records.map((entry) => formatSnapshotRecord(entry)).join("");
       const state = replaySnapshot(text, false);
@@ -193,11 +193,11 @@ test("reports only the first 16 unknown lines", () => {
   expect(replaySnapshot(`${lines.join("\n")}\n`, false).unknown).toEqual(lines.slice(0, 16));
 });
 
-test("replays arbitrary text without throwing", () => {
+test("replays arbitrary text without throwing", async () => {
   const piece = fc.constantFrom("alive: ", "clock: ", "leave", "\n", " ", "a", "1", ":", ".");
   const line = record.map((entry) => formatSnapshotRecord(entry) ?? "");
   let withMembers = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.oneof(piece, line)), (pieces) => {
       const state = replaySnapshot(pieces.join(""), false);
       if (formatCompactedSnapshot(state).includes("alive: ")) withMembers += 1;

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { CopyOnWriteMap } from "../../../../src/sim/engine/copy-on-write-map.js";
 
@@ -8,8 +8,8 @@ const change = fc.oneof(
   fc.record({ kind: fc.constant("delete" as const), name }),
 );
 
-test("behaves like a copy of the base map and never modifies the base", () => {
-  fc.assert(
+test("behaves like a copy of the base map and never modifies the base", async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.tuple(name, fc.nat(9))),
       fc.array(change, { maxLength: 30 }),

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { SeededRandom } from "../../../../src/base/random.js";
 import { SharedMemberList } from "../../../../src/sim/engine/shared-member-list.js";
@@ -61,8 +61,8 @@ const snapshotView = (members: MemberTable) => ({
   all: Array.from(members.all(), toPushNodeState).sort((a, b) => (a.node < b.node ? -1 : 1)),
 });
 
-test("a member table backed by a shared list behaves like an ordinary one", () => {
-  fc.assert(
+test("a member table backed by a shared list behaves like an ordinary one", async () => {
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
       const sharedList = new SharedMemberList(names.map(createRecord));
       const shared = new MemberTable(new SeededRandom(1), 1_000, sharedList.createStore());
@@ -112,8 +112,8 @@ test("shared records are immutable", () => {
   }).toThrow(TypeError);
 });
 
-test("the pre-encoded push/pull state equals the per-member encoding", () => {
-  fc.assert(
+test("the pre-encoded push/pull state equals the per-member encoding", async () => {
+  await fc.assert(
     fc.property(
       fc.array(step, { maxLength: 20 }),
       fc.array(step, { maxLength: 20 }),

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { SeededRandom, shuffle } from "../../../../src/base/random.js";
 import { RingNeighbours } from "../../../../src/swim/extensions/ring-neighbours.js";
@@ -94,9 +94,9 @@ test.for([
   },
 );
 
-test("matches a full recomputation after any sequence of joins and failures", () => {
+test("matches a full recomputation after any sequence of joins and failures", async () => {
   const change = fc.record({ number: fc.integer({ min: 1, max: 30 }), come: fc.boolean() });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(change, { maxLength: 60 }), (changes) => {
       const view = new NodeView(0, 3);
       for (const { come, number } of changes) {

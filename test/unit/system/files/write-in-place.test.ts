@@ -8,8 +8,8 @@ import {
 } from "../../../../src/system/files/write-in-place.js";
 import { createTempDir, removeTempDir } from "../../../support/harness/temp-dir.js";
 
-test("planInPlaceWrites reserves space first and leaves the complete old or new text after each write", () => {
-  fc.assert(
+test("planInPlaceWrites reserves space first and leaves the complete old or new text after each write", async () => {
+  await fc.assert(
     fc.property(
       fc.string({ unit: "binary-ascii" }),
       fc.string({ unit: "binary-ascii" }),

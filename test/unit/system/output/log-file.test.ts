@@ -1,5 +1,5 @@
 import { setImmediate } from "node:timers/promises";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { LogFile } from "../../../../src/system/output/log-file.js";
 
@@ -41,36 +41,33 @@ const step = fc.oneof(
 
 test("writes each line once and in order, or counts it in its place, despite short writes, errors and stalls", async () => {
   const seen = new Set();
-  const property = fc.asyncProperty(
-    fc.array(step, { maxLength: 40, size: "max" }),
-    async (steps) => {
-      const file = new ManualFile();
-      const log = new LogFile(file, (count, reason) => `[${count} ${reason}]\n`, maxQueuedBytes);
-      let total = 0;
-      for (const { limit, lines = 0 } of steps) {
-        for (let count = 0; count < lines; count += 1) log.write(`<${total++}>\n`);
-        if (limit !== undefined) {
-          const outcome = await file.finish(limit);
-          // A line that lacks only its newline counts as lost, so it must not look complete below.
-          if (outcome === "error") file.text += "!";
-          seen.add(outcome);
-        }
-        expect(file.inFlight.length).toBeLessThanOrEqual(1);
+  const property = fc.property(fc.array(step, { maxLength: 40, size: "max" }), async (steps) => {
+    const file = new ManualFile();
+    const log = new LogFile(file, (count, reason) => `[${count} ${reason}]\n`, maxQueuedBytes);
+    let total = 0;
+    for (const { limit, lines = 0 } of steps) {
+      for (let count = 0; count < lines; count += 1) log.write(`<${total++}>\n`);
+      if (limit !== undefined) {
+        const outcome = await file.finish(limit);
+        // A line that lacks only its newline counts as lost, so it must not look complete below.
+        if (outcome === "error") file.text += "!";
+        seen.add(outcome);
       }
-      await file.drain();
-      log.write(`<${total++}>\n`);
-      await file.drain();
+      expect(file.inFlight.length).toBeLessThanOrEqual(1);
+    }
+    await file.drain();
+    log.write(`<${total++}>\n`);
+    await file.drain();
 
-      let next = 0;
-      for (const [, line, lost, reason] of file.text.matchAll(/^(?:<(\d+)>|\[(\d+) (.*)\])$/gm)) {
-        if (line !== undefined) expect(Number(line)).toBe(next);
-        else seen.add(reason);
-        next += Number(lost ?? 1);
-      }
-      expect(next).toBe(total);
-      expect(file.largestWrite).toBeLessThan(maxQueuedBytes + "<100>\n".length);
-    },
-  );
+    let next = 0;
+    for (const [, line, lost, reason] of file.text.matchAll(/^(?:<(\d+)>|\[(\d+) (.*)\])$/gm)) {
+      if (line !== undefined) expect(Number(line)).toBe(next);
+      else seen.add(reason);
+      next += Number(lost ?? 1);
+    }
+    expect(next).toBe(total);
+    expect(file.largestWrite).toBeLessThan(maxQueuedBytes + "<100>\n".length);
+  });
   await fc.assert(property, { numRuns: 300 });
   expect([...seen]).toEqual(
     expect.arrayContaining(["short", "error", "the disk was too slow", "no space left on device"]),

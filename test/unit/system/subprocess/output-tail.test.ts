@@ -1,9 +1,9 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { OutputTailBuffer } from "../../../../src/system/subprocess/output-tail.js";
 
-test("keeps the last bytes of the output regardless of how it is split into chunks", () => {
-  fc.assert(
+test("keeps the last bytes of the output regardless of how it is split into chunks", async () => {
+  await fc.assert(
     fc.property(fc.array(fc.uint8Array({ maxLength: 20 })), (chunks) => {
       const tail = new OutputTailBuffer(8);
       for (const chunk of chunks) tail.write(chunk);

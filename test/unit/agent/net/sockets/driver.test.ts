@@ -181,7 +181,7 @@ test("reads all buffered packets before running timers after a stall", async () 
   udp.bind(0, "127.0.0.1");
   inputs.length = 0;
   for (let sent = 0; sent < 150; sent += 1) udp.send("x", address.port, "127.0.0.1");
-  for (const end = performance.now() + 250; performance.now() < end; );
+  for (const end = performance.now() + 250; performance.now() < end;);
   await eventually("a timer ran", () => inputs.includes("timeout"));
   expect(inputs.indexOf("timeout")).toBe(150);
 });

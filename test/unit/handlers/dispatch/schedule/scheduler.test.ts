@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   change,
@@ -90,7 +90,7 @@ test("never deadlocks, so fast scripts finish all events without any timeout", a
   const steps = fc.array(fc.oneof(event, event, fc.constantFrom(..."abcd"), handlers), {
     size: "medium",
   });
-  const property = fc.asyncProperty(handlers, steps, async (initial, actions) => {
+  const property = fc.property(handlers, steps, async (initial, actions) => {
     const site = new VirtualHub(initial);
     const running = new Set();
     site.script = (_line, script) => running.add(script) && { takes: Number.POSITIVE_INFINITY };

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { getServerKey } from "../../../../../../src/base/cluster/pool-handlers.js";
 import {
@@ -228,7 +228,7 @@ describe("assignSlots", () => {
   });
 });
 
-test("gives every server exactly one stable slot and never reassigns a busy one under random changes", () => {
+test("gives every server exactly one stable slot and never reassigns a busy one under random changes", async () => {
   const pools = fc.array(
     fc.uniqueArray(
       fc.record({
@@ -240,7 +240,7 @@ test("gives every server exactly one stable slot and never reassigns a busy one 
     ),
     { maxLength: 8 },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(
       pools,
       fc.array(fc.nat(3), { minLength: 40, maxLength: 40 }),

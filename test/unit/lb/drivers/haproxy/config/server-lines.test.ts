@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { getServerKey } from "../../../../../../src/base/cluster/pool-handlers.js";
 import {
@@ -84,7 +84,7 @@ test("keeps the first of two lines with the same name", () => {
   expect(lines.map(({ ip }) => ip)).toEqual(["10.0.0.1"]);
 });
 
-test("parseServerLine never throws on arbitrary input", () => {
+test("parseServerLine never throws on arbitrary input", async () => {
   const word = fc.oneof(
     fc.constantFrom("weight", "id", "disabled", "check", "5", "0", "999", "#", "(web1)", '"', "\\"),
     fc.string(),
@@ -94,7 +94,7 @@ test("parseServerLine never throws on arbitrary input", () => {
     .tuple(address, fc.array(word))
     .map(([target, words]) => ["server s01", target, ...words].join(" "));
   let parsed = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(fc.string(), line), (text) => {
       if (parseServerLine(text) !== undefined) parsed += 1;
     }),
@@ -140,7 +140,7 @@ describe("buildNamedServerLines", () => {
     expect(buildNamedServerLines(servers, { withIds: true })[1]).toEqual(alone);
   });
 
-  test("never duplicates a name or ID, or reuses the ID of an existing server", () => {
+  test("never duplicates a name or ID, or reuses the ID of an existing server", async () => {
     const nodes = fc.constantFrom("a", "b", "a-0", "B");
     const servers = fc.uniqueArray(
       fc
@@ -148,7 +148,7 @@ describe("buildNamedServerLines", () => {
         .map(([node, last]) => server(node, `10.0.0.${last}`)),
       { selector: getServerKey, maxLength: 20 },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(servers, servers, (before, after) => {
         const taken = buildNamedServerLines(before, { withIds: true });
         const lines = buildNamedServerLines(after, { withIds: true, existing: taken });

@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { getServerKey } from "../../../../../../src/base/cluster/pool-handlers.js";
 import { openProxyDriver } from "../../../../../../src/lb/balancer-resources.js";
@@ -489,8 +489,8 @@ function withOneReady(servers: readonly DesiredServer[]): readonly DesiredServer
   );
 }
 
-test("converges under random changes without causing an outage or changing the address of a slot in use", () => {
-  fc.assert(
+test("converges under random changes without causing an outage or changing the address of a slot in use", async () => {
+  await fc.assert(
     fc.property(fc.array(anyEvent, { maxLength: 60 }), (events) => {
       const balancer = new ModelReconciler();
       runUntilConverged(balancer, events, false);
@@ -501,8 +501,8 @@ test("converges under random changes without causing an outage or changing the a
   );
 });
 
-test("converges in an exclusive pool without ever having two ready servers", () => {
-  fc.assert(
+test("converges in an exclusive pool without ever having two ready servers", async () => {
+  await fc.assert(
     fc.property(fc.array(anyEvent, { maxLength: 60 }), (events) => {
       const balancer = new ModelReconciler({ exclusive: true });
       runUntilConverged(balancer, events, true);
@@ -513,8 +513,8 @@ test("converges in an exclusive pool without ever having two ready servers", () 
   );
 });
 
-test("converges in dynamic mode without reloading and never deletes a server that has connections", () => {
-  fc.assert(
+test("converges in dynamic mode without reloading and never deletes a server that has connections", async () => {
+  await fc.assert(
     fc.property(fc.array(anyEvent, { maxLength: 60 }), fc.boolean(), (events, exclusive) => {
       const balancer = new ModelReconciler({ exclusive, dynamic: true });
       runUntilConverged(balancer, events, exclusive);
