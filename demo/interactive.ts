@@ -1,5 +1,4 @@
 import type { ReadStream } from "node:tty";
-import { createDeferred } from "../src/base/deferred.js";
 import { getErrorMessage } from "../src/base/errors.js";
 import type { Millis } from "../src/base/units.js";
 import { resolvesWithin } from "../src/system/timers.js";
@@ -54,7 +53,7 @@ export class InteractiveSession {
    */
   async run(input: ReadStream, signal: AbortSignal): Promise<void> {
     showKeys();
-    const quit = createDeferred();
+    const quit = Promise.withResolvers<void>();
     input.setRawMode(true).setEncoding("utf8").resume();
     signal.addEventListener("abort", () => input.pause().setRawMode(false));
     input.on("data", (text: string) => {

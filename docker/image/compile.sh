@@ -1,15 +1,13 @@
 #!/bin/sh
-# Usage: compile.sh INSTALLED_HOME
+# Usage: compile.sh
 #
 # Generates the V8 code cache that start.cjs loads, by running the most common commands with the
 # gossipd on the PATH. Each command adds to the cache written by the previous ones.
-# INSTALLED_HOME is the directory that start.cjs will be installed in.
 set -eu
-installed_home=${1:-/usr/local/lib/gossipd}
 # The network depends on the process ID, so that concurrent builds do not share addresses.
 network=127.$((1 + $$ / 256 % 254)).$(($$ % 256))
 export GOSSIPD_RPC_ADDR="$network.1:17373"
-run_and_cache() { KEEP_GOSSIPD_CODE=$installed_home gossipd "$@" > /dev/null; }
+run_and_cache() { KEEP_GOSSIPD_CODE=1 gossipd "$@" > /dev/null; }
 
 gossipd agent -node seed -bind "$network.1:17946" > /dev/null &
 trap 'kill "$!"; wait' EXIT

@@ -12,17 +12,14 @@ if (process.argv[4] === "agent" || process.argv[4] === "run")
 
 const { existsSync, readFileSync, writeFileSync } = require("node:fs");
 const { createRequire } = require("node:module");
-const { basename, join } = require("node:path");
+const { join } = require("node:path");
 const { Script } = require("node:vm");
 
-const bundlePath = "node_modules/gossipd/dist/bundle/cli";
-const bundleDir = join(__dirname, bundlePath);
+const bundleDir = join(__dirname, "node_modules/gossipd/dist/bundle/cli");
 const requirePackage = createRequire(join(bundleDir, "main.cjs"));
 const modules = new Map();
 /** The compiled scripts by cache file. Only set while compile.sh records the cache. */
 let recorded;
-/** Set by compile.sh to the directory that this file will be installed in. */
-const installedHome = process.env.KEEP_GOSSIPD_CODE;
 
 /** The `require` of the bundle's chunks. Built-in modules and packages go to Node's own loader. */
 function requireChunk(name) {
@@ -51,8 +48,7 @@ function compile(filename) {
   const script = new Script(
     `(function (exports, require, module, __filename, __dirname) {\n${source}\n})`,
     {
-      // On Node.js 20, stack traces show the name that the script had when the cache was recorded.
-      filename: recorded ? join(installedHome, bundlePath, basename(filename)) : filename,
+      filename,
       lineOffset: -1,
       cachedData: existsSync(cacheFile) ? readFileSync(cacheFile) : undefined,
     },
@@ -77,5 +73,5 @@ function recordCodeCache() {
   process.on("exit", write);
 }
 
-if (installedHome) recordCodeCache();
+if (process.env.KEEP_GOSSIPD_CODE) recordCodeCache();
 requireChunk("./main.cjs").start();

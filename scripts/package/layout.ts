@@ -56,7 +56,7 @@ export async function createLayout(
   ]);
 
   const env = { PATH: `${directory}/bin:/usr/bin:/bin` };
-  await run(join(checkout, "docker/image/compile.sh"), [installedHome], { env });
+  await run(join(checkout, "docker/image/compile.sh"), [], { env });
   await writeShellSupport(directory, prefix, env);
 }
 

@@ -1,5 +1,4 @@
 import { setImmediate } from "node:timers/promises";
-import { createDeferred } from "../base/deferred.js";
 import {
   asOperatorErrorOrRethrow,
   OperatorError,
@@ -99,7 +98,7 @@ class AgentRunner implements SignalTarget {
   readonly #terminal: AgentTerminal;
   /** Prints a warning directly instead of logging it, so that no log level can hide it. */
   readonly #warn: WarningCallback = (warning) => this.output.status("warn", warning);
-  readonly #outcome = createDeferred<AgentOutcome>();
+  readonly #outcome = Promise.withResolvers<AgentOutcome>();
   readonly #writeResult = createResultWriter(process.env);
   /** Whether start-up, including the initial join, has succeeded. */
   #isUp = false;

@@ -1,5 +1,3 @@
-import { createDeferred } from "./deferred.js";
-
 /**
  * An asynchronous task that never runs concurrently with itself. All requests that arrive during a
  * run share the next run, so a slow task builds up no queue. It suits a task that saves the current
@@ -8,7 +6,7 @@ import { createDeferred } from "./deferred.js";
 export class CoalescedTask<Result = void> {
   readonly #task: () => Promise<Result>;
   #current: Promise<Result> | undefined;
-  #next: ReturnType<typeof createDeferred<Result>> | undefined;
+  #next: PromiseWithResolvers<Result> | undefined;
 
   constructor(task: () => Promise<Result>) {
     this.#task = task;
@@ -21,7 +19,7 @@ export class CoalescedTask<Result = void> {
 
   /** Returns the result of a run that starts now or, if one is in progress, right after it. */
   run(): Promise<Result> {
-    this.#next ??= createDeferred<Result>();
+    this.#next ??= Promise.withResolvers<Result>();
     const { promise } = this.#next;
     if (this.#current === undefined) this.#startNext();
     return promise;

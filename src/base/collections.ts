@@ -1,17 +1,8 @@
 // Helpers for arrays and maps.
 
-/**
- * Groups items by key, preserving their order. Stands in for `Map.groupBy`, which Node.js 20 lacks.
- */
+/** `Map.groupBy`, with a type that says that no group is empty. */
 export function groupBy<Item, Key>(items: Iterable<Item>, getKey: (item: Item) => Key) {
-  const groups = new Map<Key, [Item, ...Item[]]>();
-  for (const item of items) {
-    const key = getKey(item);
-    const group = groups.get(key);
-    if (group === undefined) groups.set(key, [item]);
-    else group.push(item);
-  }
-  return groups;
+  return Map.groupBy(items, getKey) as Map<Key, [Item, ...Item[]]>;
 }
 
 /** Indexes items by key. If several have the same key, the last one is kept. */

@@ -10,7 +10,7 @@ export interface RestartableProcess {
   readonly execArgv: readonly string[];
   readonly argv: readonly string[];
   readonly env: Environment;
-  /** Available from Node.js 22.15. */
+  /** Missing on platforms without the system call. */
   readonly execve?: (file: string, args: string[], env: Environment) => void;
 }
 
@@ -82,7 +82,6 @@ export function restartUnderInit(current: RestartableProcess, inits: readonly st
   const { env } = current;
   if (!survivesExec(command, env)) return;
   try {
-    // The environment must be explicit: before Node.js 22.21.1 and 24.10 it defaults to an empty one.
     const init = inits.find(isWorkingInit);
     if (init !== undefined) {
       current.execve(init, [init, "--", ...command], env);

@@ -1,4 +1,3 @@
-import { createDeferred } from "../base/deferred.js";
 import { OperatorError } from "../base/errors.js";
 import { formatDuration } from "../base/time/duration.js";
 import { type Millis, seconds } from "../base/units.js";
@@ -108,7 +107,7 @@ function createInspectionHandlers(
   host: LoadBalancerDeps,
 ): Pick<TaskHandlers, "observe" | "probe"> {
   const probe = proxy.checkHealth ?? runHealthCheck;
-  const firstObservation = createDeferred();
+  const firstObservation = Promise.withResolvers<void>();
   return {
     observe: async (only) => {
       try {

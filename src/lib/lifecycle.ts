@@ -1,9 +1,8 @@
-import { createDeferred } from "../base/deferred.js";
 import { OperatorError } from "../base/errors.js";
 
 /** Tracks whether an embedded agent is running, and rejects pending operations when it stops. */
 export class AgentLifecycle {
-  readonly #closed = createDeferred<string>();
+  readonly #closed = Promise.withResolvers<string>();
   /** Resolves with the reason once shutdown is complete. */
   readonly closed = this.#closed.promise;
   #stop: () => Promise<void> = async () => {};
@@ -31,7 +30,7 @@ export class AgentLifecycle {
    */
   async runUntilClosed<Result>(operation: () => Promise<Result>): Promise<Result> {
     this.throwIfClosed();
-    const aborted = createDeferred<never>();
+    const aborted = Promise.withResolvers<never>();
     this.#pending.add(aborted.reject);
     try {
       return await Promise.race([operation(), aborted.promise]);

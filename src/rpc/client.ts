@@ -1,6 +1,5 @@
 import type { KeyOperation, KeyReport } from "../base/cluster/key-report.js";
 import type { Member } from "../base/cluster/member.js";
-import { createDeferred } from "../base/deferred.js";
 import { OperatorError } from "../base/errors.js";
 import type { Bytes, Millis } from "../base/units.js";
 import type {
@@ -146,7 +145,7 @@ export class RpcClient {
     listener: (reply: RpcQueryReply) => void,
   ): Promise<RemoteQuery> {
     const connection = this.#connection;
-    const done = createDeferred();
+    const done = Promise.withResolvers<void>();
     // Avoid an unhandled rejection: a caller that stops the query does not await `done`.
     const ended = done.promise.catch(() => {});
     const onRecord = (value: unknown, seq: number): void => {

@@ -1,7 +1,6 @@
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { formatHostPort } from "../base/cluster/address.js";
-import { createDeferred } from "../base/deferred.js";
 import {
   asOperatorErrorOrRethrow,
   getErrorMessage,
@@ -160,7 +159,7 @@ export class RpcConnection {
     this.#socket.write(
       packRpcMessage(requestHeaderCodec.encode({ command, seq }), request.encode(body)),
     );
-    const { promise, reject, resolve } = createDeferred<RpcResponse<C>>();
+    const { promise, reject, resolve } = Promise.withResolvers<RpcResponse<C>>();
     const settle = (error: string, value?: unknown, warnings: readonly string[] = []): void => {
       const shouldDecode = value !== undefined && (error === "" || hasErrorBody);
       resolve({ error, body: shouldDecode ? response.decode(value) : undefined, warnings });

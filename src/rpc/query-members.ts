@@ -1,4 +1,3 @@
-import { createDeferred } from "../base/deferred.js";
 import type { Bytes, Millis } from "../base/units.js";
 import type { RpcApi, RpcQueryParams, RpcQueryReply } from "./api.js";
 import type { RemoteQuery, RpcClient } from "./client.js";
@@ -39,7 +38,7 @@ export async function queryMembers(
   const finalReplyKind = overrides.name.startsWith(internalPrefix) ? "ack" : "response";
   const pending = new Set(awaited);
   const timers = new Set<NodeJS.Timeout>();
-  const allReplied = createDeferred();
+  const allReplied = Promise.withResolvers<void>();
   const markReplied = (name: string): void => {
     if (pending.delete(name) && pending.size === 0) allReplied.resolve();
   };
@@ -94,7 +93,7 @@ export function queryInProcess(
   params: RpcQueryParams,
   onReply: (reply: RpcQueryReply) => void,
 ): RemoteQuery {
-  const done = createDeferred();
+  const done = Promise.withResolvers<void>();
   const unsubscribe = api.query(params, (record) => {
     if (record.kind === "done") done.resolve();
     else onReply(record);

@@ -1,7 +1,6 @@
 import { createServer, type Server, type Socket } from "node:net";
 import { setImmediate } from "node:timers/promises";
 import { formatHostPort } from "../base/cluster/address.js";
-import { createDeferred } from "../base/deferred.js";
 import { getErrorMessage } from "../base/errors.js";
 import { TokenBucket } from "../base/time/token-bucket.js";
 import type { Millis } from "../base/units.js";
@@ -35,7 +34,7 @@ export class RpcServer {
   readonly counters: RpcCounters = { accepted: 0, refused: 0, requests: 0, droppedRecords: 0 };
   readonly #host: RpcServerContext;
   readonly #server: Server;
-  readonly #portReleased = createDeferred<void>();
+  readonly #portReleased = Promise.withResolvers<void>();
   /** Holds at most `limits.connections` sessions. */
   readonly #sessions = new Map<Socket, RpcSession>();
   /**

@@ -2,7 +2,6 @@ import type { ChildProcess } from "node:child_process";
 import { existsSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isatty } from "node:tty";
-import { createDeferred } from "../base/deferred.js";
 import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
 import { type Millis, maxTimerDelay, seconds } from "../base/units.js";
 import { getPathKind, listExecutableCandidates } from "../system/paths.js";
@@ -86,10 +85,10 @@ const entrypointHint = "; in a Dockerfile, CMD must start with the base image's 
  * own session.
  */
 export class ApplicationProcess {
-  readonly #started = createDeferred();
-  readonly #orphaned = createDeferred();
-  readonly #bypassed = createDeferred();
-  readonly #ended = createDeferred<ApplicationExit>();
+  readonly #started = Promise.withResolvers<void>();
+  readonly #orphaned = Promise.withResolvers<void>();
+  readonly #bypassed = Promise.withResolvers<void>();
+  readonly #ended = Promise.withResolvers<ApplicationExit>();
   /** Resolves when the process is running. Stays pending if the spawn fails. */
   readonly started = this.#started.promise;
   /**

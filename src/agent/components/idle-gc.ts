@@ -112,9 +112,6 @@ const nodeMajorVersion = Number.parseInt(process.versions.node, 10);
  * print an error for an unknown flag.
  */
 const maxTunableVersion = 26;
-
-/** Node.js major versions that also support the flags for an idle agent. */
-const idleTunableVersions: ReadonlySet<number> = new Set([24, 26]);
 let isTuned = false;
 
 /** Heap measurement and garbage collection for the current process. */
@@ -124,11 +121,10 @@ export const v8GcHooks: Pick<IdleGcSchedulerDeps, "collect" | "committedBytes"> 
     return total_physical_size + malloced_memory;
   },
   collect: () => {
-    const shouldTune = !isTuned && idleTunableVersions.has(nodeMajorVersion);
+    const shouldTune = !isTuned && nodeMajorVersion <= maxTunableVersion;
     // The objects of a child process survive the young generation, so V8 would respond to a series of
     // scripts by growing both generations. That also slows down each fork.
-    if (!isTuned && nodeMajorVersion <= maxTunableVersion)
-      setFlagsFromString("--optimize-for-size --semi-space-growth-factor=1");
+    if (shouldTune) setFlagsFromString("--optimize-for-size --semi-space-growth-factor=1");
     isTuned = true;
     // Startup code never runs again, so make V8 flush unused bytecode in this collection instead of
     // after the default of six collections. This saves about 1 MiB.
@@ -147,11 +143,9 @@ export const v8GcHooks: Pick<IdleGcSchedulerDeps, "collect" | "committedBytes"> 
  */
 function collectAll(): void {
   setFlagsFromString("--expose-gc");
-  const collect: (options?: object) => void = runInNewContext("gc");
+  const collect: (options: object) => void = runInNewContext("gc");
   // Restore the flag, because the code cache is only valid for the flags it was created with.
   setFlagsFromString("--no-expose-gc");
-  // Only a last-resort collection returns free pages to the OS. Node.js 20 does not support that
-  // option.
-  if (nodeMajorVersion === 20) collect();
-  else collect({ type: "major", execution: "sync", flavor: "last-resort" });
+  // Only a last-resort collection returns free pages to the OS.
+  collect({ type: "major", execution: "sync", flavor: "last-resort" });
 }

@@ -1,6 +1,5 @@
 import { join } from "node:path";
 import { getResponseCapacityBytes } from "../../base/cluster/response-size.js";
-import { createDeferred } from "../../base/deferred.js";
 import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
@@ -63,7 +62,7 @@ export interface LbComponentDeps
  */
 export class LbComponent {
   readonly #deps: LbComponentDeps;
-  readonly #stopRequested = createDeferred();
+  readonly #stopRequested = Promise.withResolvers<void>();
   /** Exists only while load balancing is configured. */
   #host: BalancerHost | undefined;
   /** Promise chain that serializes configuration reloads. */

@@ -1,5 +1,4 @@
 import type { Degradation } from "../../base/cluster/degraded.js";
-import { createDeferred } from "../../base/deferred.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { ApplicationProcess } from "../../supervise/application.js";
 import { parseReadinessChecks } from "../../supervise/checks.js";
@@ -61,7 +60,7 @@ export function createSupervisedApp(
   let supervisor: Supervisor | undefined;
   let requestedSignal: NodeJS.Signals | undefined;
   let imageSignal: NodeJS.Signals | undefined;
-  const exited = createDeferred();
+  const exited = Promise.withResolvers<void>();
   const kill = (): void => supervisor?.kill();
   const mayKill = (): boolean => hasStopTimeout || requestedSignal === undefined;
   // SIGTERM is never replaced with a server's graceful signal, on which one stream would keep its port closed.

@@ -1,5 +1,4 @@
 import type { Member } from "../../base/cluster/member.js";
-import { createDeferred } from "../../base/deferred.js";
 import {
   asOperatorErrorOrRethrow,
   type OperatorError,
@@ -135,7 +134,7 @@ async function waitFor(conditions: readonly WaitCondition[], args: ParsedArgs, t
   /** Why the last connection attempt failed, if it did. */
   let connectError: OperatorError | undefined;
   let absentBalancers: readonly Member[] = [];
-  const finished = createDeferred();
+  const finished = Promise.withResolvers<void>();
   const progressTimer = setInterval(showProgress, seconds(1));
   const cancel = timeout > 0 ? scheduleTimeout(timeout, finished.resolve) : undefined;
   try {

@@ -1,6 +1,5 @@
 import { stripVTControlCharacters } from "node:util";
 import { countOccurrences } from "../../base/collections.js";
-import { createDeferred } from "../../base/deferred.js";
 import { pluralize } from "../../base/text/format-text.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { scheduleTimeout } from "../../system/timers.js";
@@ -45,7 +44,7 @@ export async function runLiveView<T>(
   let cancelOverdueTimer: (() => void) | undefined;
   let offset = 0;
   let restore: (() => void) | undefined;
-  const { promise: quitRequested, resolve: quit } = createDeferred();
+  const { promise: quitRequested, resolve: quit } = Promise.withResolvers<void>();
   terminal.onInterrupt(quit);
   await watchAgent({ ...view, onState }, quitRequested).finally(() => {
     cancelOverdueTimer?.();

@@ -1,5 +1,4 @@
 import { memberEventKinds } from "../../base/cluster/member.js";
-import { createDeferred } from "../../base/deferred.js";
 import {
   asOperatorErrorOrRethrow,
   OperatorError,
@@ -55,7 +54,7 @@ export async function watchAgent<T, Result>(
   let agent: RpcClient | undefined;
   let isStopped = false;
   let hasPendingEvent = false;
-  let wakeSignal = createDeferred();
+  let wakeSignal = Promise.withResolvers<void>();
   try {
     return await Promise.race([until, runWithReconnect().then(() => until)]);
   } finally {
@@ -108,7 +107,7 @@ export async function watchAgent<T, Result>(
   }
 
   function sleepUntilWoken(duration: Millis): Promise<unknown> {
-    wakeSignal = createDeferred();
+    wakeSignal = Promise.withResolvers<void>();
     return resolvesWithin(duration, wakeSignal.promise);
   }
 

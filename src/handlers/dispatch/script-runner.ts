@@ -1,7 +1,6 @@
 import type { AbortSignalLike } from "../../base/abort-signal.js";
 import type { Member } from "../../base/cluster/member.js";
 import type { BackgroundWork } from "../../base/cluster/pool-handlers.js";
-import { createDeferred } from "../../base/deferred.js";
 import { catchOperatorError } from "../../base/errors.js";
 import type { LogFields, StructuredLogger } from "../../base/log.js";
 import type { MetricsRecorder } from "../../base/metrics-recorder.js";
@@ -111,7 +110,7 @@ export class ScriptRunner {
   /** The waits of the scripts that are about to start, with the same bound. */
   readonly #starting = new Set<Promise<void>>();
   #isStopped = false;
-  readonly #stopped = createDeferred();
+  readonly #stopped = Promise.withResolvers<void>();
 
   constructor(host: HandlerDeps) {
     this.#host = host;

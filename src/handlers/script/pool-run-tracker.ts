@@ -1,6 +1,5 @@
 import type { Socket } from "node:net";
 import { uptime } from "node:os";
-import { createDeferred } from "../../base/deferred.js";
 import { type Instant, type Millis, minutes, seconds } from "../../base/units.js";
 import { findClientProcess } from "../../system/network/client-process.js";
 import {
@@ -94,8 +93,8 @@ export class PoolRunTracker {
       event,
       child,
       startTicks,
-      rawMembersRead: createDeferred(),
-      operatorRead: createDeferred(),
+      rawMembersRead: Promise.withResolvers<void>(),
+      operatorRead: Promise.withResolvers<void>(),
     };
     this.#prune();
     this.#runs.push(run);

@@ -177,7 +177,7 @@ export async function readProcessArgs(pid: number): Promise<readonly string[] | 
 
 export async function readProcessName(pid: number): Promise<string> {
   const name = (await readProcFile(`${pid}/comm`))?.trim() ?? "?";
-  // Node.js 24 replaces the name of the process with that of its main thread.
+  // Node.js replaces the name of the process with that of its main thread.
   return name.endsWith("MainThread") ? basename((await readProcessArgs(pid))?.[0] ?? name) : name;
 }
 

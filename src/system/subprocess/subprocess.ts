@@ -3,7 +3,6 @@ import { closeSync, writeSync } from "node:fs";
 import { Socket } from "node:net";
 import type { Readable, Writable } from "node:stream";
 import { setImmediate } from "node:timers/promises";
-import { createDeferred } from "../../base/deferred.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
 import { readDescriptorLink } from "../network/socket-table.js";
 import { trySyscall } from "../paths.js";
@@ -62,7 +61,7 @@ process.on("exit", () => {
  * socket pairs of Node.js, which macOS and the BSDs can reopen through /dev/fd.
  */
 export class Subprocess {
-  readonly #exit = createDeferred<SubprocessExit>();
+  readonly #exit = Promise.withResolvers<SubprocessExit>();
   /** Resolves when the process exits or fails to spawn. Never rejects. */
   readonly exited: Promise<SubprocessExit> = this.#exit.promise;
   /** Like {@link exited}, but also waits until stdout and stderr are closed. */

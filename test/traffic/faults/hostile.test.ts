@@ -172,7 +172,7 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)(
 
     async function upsertMembers(specs: readonly HostileMemberSpec[]): Promise<void> {
       const before = crowd.combinedOutput.split("done").length;
-      // The readline module of Node.js 24 also splits at these two separators.
+      // The readline module of Node.js also splits at these two separators.
       const line = JSON.stringify(specs)
         .replaceAll("\u2028", "\\u2028")
         .replaceAll("\u2029", "\\u2029");

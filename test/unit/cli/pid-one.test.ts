@@ -21,17 +21,14 @@ function createInit(content = workingInit): string {
   return path;
 }
 
-/**
- * Returns what the restarted program receives, or undefined if there is no restart. The injected `execve`
- * defaults to an empty environment, as it does in Node.js 24.9.
- */
+/** Returns what the restarted program receives, or undefined if there is no restart. */
 function restart(
   inits: readonly string[],
   env: RestartableProcess["env"],
   args: readonly string[] = ["agent"],
 ): Restart | undefined {
   let result: { readonly init: string; readonly stdout: string } | undefined;
-  const execve = (init: string, argv: string[], passed: RestartableProcess["env"] = {}): void => {
+  const execve = (init: string, argv: string[], passed: RestartableProcess["env"]): void => {
     const { stdout } = spawnSync(init, argv.slice(1), { env: passed, encoding: "utf8" });
     result = { init, stdout };
   };

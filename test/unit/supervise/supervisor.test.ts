@@ -1,5 +1,4 @@
 import { expect, test } from "vitest";
-import { createDeferred } from "../../../src/base/deferred.js";
 import { TimerQueue } from "../../../src/base/time/timers.js";
 import type { ApplicationExit, SupervisedApplication } from "../../../src/supervise/application.js";
 import { parseRestartPolicy } from "../../../src/supervise/restart-policy.js";
@@ -504,7 +503,7 @@ test.for<[string, (harness: Harness) => void]>([
   ["the exit of the main process", ({ app }) => app.orphanWorkers()],
 ])("ignores a check that passes after %s", async ([, interrupt]) => {
   const harness = new Harness("no", { hasChecks: true });
-  const check = createDeferred<undefined>();
+  const check = Promise.withResolvers<undefined>();
   harness.checkFailure = check.promise;
   interrupt(await harness.start());
   await flushPromises();

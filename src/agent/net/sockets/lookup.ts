@@ -5,7 +5,6 @@ import type { LookupFunction } from "node:net";
 import { hostname } from "node:os";
 import { basename } from "node:path";
 import { formatIp, parseIp } from "../../../base/cluster/address.js";
-import { createDeferred } from "../../../base/deferred.js";
 import { getErrorMessage, OperatorError } from "../../../base/errors.js";
 import { getErrnoCode } from "../../../base/system-errors.js";
 import { type Bytes, type Millis, maxTimerDelay } from "../../../base/units.js";
@@ -163,12 +162,12 @@ export function isNodeBinary(path: string): boolean {
 export class DnsLookupSubprocess {
   #process: ChildProcess | undefined;
   /** Pending lookups by host name. Concurrent lookups of the same host share one request. */
-  readonly #pending = new Map<string, ReturnType<typeof createDeferred<LookupResult>>>();
+  readonly #pending = new Map<string, PromiseWithResolvers<LookupResult>>();
 
   async lookup(host: string): Promise<LookupResult> {
     const existing = this.#pending.get(host);
     if (existing !== undefined) return await existing.promise;
-    const result = createDeferred<LookupResult>();
+    const result = Promise.withResolvers<LookupResult>();
     this.#pending.set(host, result);
     this.#process ??= this.#start();
     // If the spawn failed for lack of file descriptors, there is no IPC channel and the error

@@ -77,7 +77,7 @@ export function globToRegExp(glob: string): RegExp {
     if (part === "*") return "[^/]*";
     if (part === "?") return "[^/]";
     if (part.length > 1) return part.replace(/^\[!/, "[^").replaceAll("\\", "\\\\");
-    return part.replace(/[\\^$.|+(){}[\]]/g, "\\$&");
+    return RegExp.escape(part);
   });
   return new RegExp(`^${glob.startsWith(".") ? "" : "(?!\\.)"}${body}$`);
 }

@@ -75,9 +75,7 @@ export class PoolScaler {
   /** Adds the server's weight on the scale of the desired state. */
   addNominalWeight(server: LiveServer): LiveServer {
     const scale = this.#scales.get(server.pool);
-    // The new property comes first, because V8 in Node.js 20 creates a separate hidden class for
-    // every object that gains a property after a spread. That dominates the cost of a poll.
-    return scale ? { nominalWeight: scale.toNominalWeight(server), ...server } : server;
+    return scale ? { ...server, nominalWeight: scale.toNominalWeight(server) } : server;
   }
 }
 

@@ -3,7 +3,6 @@ import fsPromises from "node:fs/promises";
 import { join } from "node:path";
 import { describe, expect, test, vi } from "vitest";
 import { LocalTagStore } from "../../../../src/agent/member/local-tags.js";
-import { createDeferred } from "../../../../src/base/deferred.js";
 import { OperatorError } from "../../../../src/base/errors.js";
 import type { SerfConfig } from "../../../../src/serf/config.js";
 import { startMember } from "../../../support/agent/loopback-member.js";
@@ -286,7 +285,7 @@ describe("while the disk is slow", () => {
 
   test("without a tags file, advertises maintenance before it is saved and responds afterwards", async () => {
     const { onUpdate, snapshot, update } = await setUpTags({}, {}, {}, "");
-    const saved = createDeferred();
+    const saved = Promise.withResolvers<void>();
     onUpdate.mockReturnValue(saved.promise);
     const onResponse = vi.fn();
     const response = update({ state: "maint" }).then(onResponse);

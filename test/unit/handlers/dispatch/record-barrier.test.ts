@@ -1,5 +1,4 @@
 import { describe, expect, test, vi } from "vitest";
-import { createDeferred } from "../../../../src/base/deferred.js";
 import { RecordBarrier } from "../../../../src/handlers/dispatch/record-barrier.js";
 import { query, userEvent } from "../../../support/handlers/handler-events.js";
 import { createTestHub } from "../../../support/handlers/handler-scripts.js";
@@ -22,7 +21,7 @@ function createBarrier() {
 
 test("starts a script when all its records are written", async () => {
   const { start, startedAfter } = createBarrier();
-  const [journal, snapshot] = [createDeferred(), createDeferred()];
+  const [journal, snapshot] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
   void start("a", journal, snapshot);
   journal.resolve();
   expect(await startedAfter(500)).toEqual([]);
@@ -32,16 +31,16 @@ test("starts a script when all its records are written", async () => {
 
 test("delays scripts for one second per stall", async () => {
   const { start, startedAfter } = createBarrier();
-  const stalled = createDeferred();
+  const stalled = Promise.withResolvers<void>();
   void start("a", stalled);
   expect(await startedAfter(900)).toEqual([]);
   void start("b", stalled);
   expect(await startedAfter(101)).toEqual(["a", "b"]);
-  void start("c", createDeferred());
+  void start("c", Promise.withResolvers<void>());
   expect(await startedAfter(1)).toEqual(["c"]);
   stalled.resolve();
   await startedAfter(1);
-  void start("d", createDeferred());
+  void start("d", Promise.withResolvers<void>());
   expect(await startedAfter(999)).toEqual([]);
 });
 
@@ -49,7 +48,7 @@ describe("in the script runner", () => {
   test.for(["snapshot", "journal"])(
     "a user event waits for the %s, and still runs if the agent stops meanwhile",
     async (file) => {
-      const write = createDeferred();
+      const write = Promise.withResolvers<void>();
       const environment = vi.fn(() => ({}));
       const pendingSnapshotWrite = () => (file === "snapshot" ? write.promise : undefined);
       const { hub } = createTestHub(["user=true"], { environment, pendingSnapshotWrite });
@@ -67,7 +66,7 @@ describe("in the script runner", () => {
 });
 
 test("a library listener gets a user event after its clock is written, and later events behind it", async () => {
-  const write = createDeferred();
+  const write = Promise.withResolvers<void>();
   const { hub } = createTestHub([], { pendingSnapshotWrite: () => write.promise });
   const [all, queries] = [[], []];
   hub.subscribe("*", ({ kind }) => all.push(kind));
@@ -82,7 +81,7 @@ test("a library listener gets a user event after its clock is written, and later
 });
 
 test("a client of an agent process gets a user event at once", () => {
-  const pendingSnapshotWrite = () => createDeferred().promise;
+  const pendingSnapshotWrite = () => Promise.withResolvers<void>().promise;
   const { hub } = createTestHub([], { ownsProcess: true, pendingSnapshotWrite });
   const sink = vi.fn();
   hub.subscribe("*", sink);

@@ -1,7 +1,6 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { createDeferred } from "../../../../src/base/deferred.js";
 import { StatusFile } from "../../../../src/lb/report/status-file.js";
 import { RecordedLog } from "../../../support/recorded-log.js";
 import { tempDir } from "../../../support/temp-dir.js";
@@ -9,7 +8,7 @@ import { tempDir } from "../../../support/temp-dir.js";
 test("renews an unchanged status for 30 s each time, and not when a periodic sync starts", async () => {
   const path = join(tempDir(), "status.json");
   let now = 0;
-  let timer = createDeferred();
+  let timer = Promise.withResolvers<void>();
   const host = {
     log: new RecordedLog(),
     now: () => now,
@@ -27,7 +26,7 @@ test("renews an unchanged status for 30 s each time, and not when a periodic syn
     const { delay, run } = await timer.promise;
     expect(delay).toBeLessThanOrEqual(10_000);
     now += delay;
-    timer = createDeferred();
+    timer = Promise.withResolvers<void>();
     run();
     await timer.promise;
     const { keeper } = JSON.parse(readFileSync(path, "utf8"));

@@ -1,6 +1,5 @@
 import { closeSync, fstatSync, openSync } from "node:fs";
 import { createConnection, Socket } from "node:net";
-import { createDeferred } from "../../../../base/deferred.js";
 import { assert, OperatorError, type OperatorErrorCode } from "../../../../base/errors.js";
 import { pluralize } from "../../../../base/text/format-text.js";
 import { formatDuration } from "../../../../base/time/duration.js";
@@ -59,7 +58,7 @@ function connect(
   describeMissing: () => string,
 ) {
   const socket = openSocket(path, owner).setEncoding("utf8");
-  const { promise, resolve, reject } = createDeferred<string>();
+  const { promise, resolve, reject } = Promise.withResolvers<string>();
   const fail = (detail: string, cause?: unknown, code?: OperatorErrorCode): void =>
     reject(new OperatorError(`${kind} socket ${path}: ${detail}`, { cause, code }));
   let received = "";

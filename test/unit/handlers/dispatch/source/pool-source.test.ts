@@ -1,5 +1,4 @@
 import { describe, expect, test } from "vitest";
-import { createDeferred } from "../../../../../src/base/deferred.js";
 import {
   createPool,
   poolServers,
@@ -238,7 +237,7 @@ describe("member handlers", () => {
 
   test("repeat a departure once the member is gone, if the script may have seen it as alive", async () => {
     const site = await createPool(["render", "log"], [a, b]);
-    const read = createDeferred();
+    const read = Promise.withResolvers<void>();
     site.script = (_line, script) => (script === "render" ? { rawMembersRead: read.promise } : {});
     await site.deliver([...as("drained", a), b]);
     expect(site.pool.readProgress().possiblyKept).toEqual([]);
@@ -260,7 +259,10 @@ describe("member handlers", () => {
     "repeat a departure after $reads, and report $reported as possibly kept",
     async ({ reads, reported }) => {
       const site = await createPool(["render"], [a, b]);
-      const signals = { operatorRead: createDeferred(), rawMembersRead: createDeferred() };
+      const signals = {
+        operatorRead: Promise.withResolvers<void>(),
+        rawMembersRead: Promise.withResolvers<void>(),
+      };
       site.script = () => ({
         operatorRead: signals.operatorRead.promise,
         rawMembersRead: signals.rawMembersRead.promise,

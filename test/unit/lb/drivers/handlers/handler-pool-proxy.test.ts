@@ -1,6 +1,5 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import type { PoolController } from "../../../../../src/base/cluster/pool-handlers.js";
-import { createDeferred } from "../../../../../src/base/deferred.js";
 import { randomIntBelow, SeededRandom } from "../../../../../src/base/random.js";
 import { addHandlerPool } from "../../../../../src/lb/config/handler-pool-config.js";
 import { GenericOldWorkers } from "../../../../../src/lb/drivers/command/old-workers.js";
@@ -37,7 +36,7 @@ function removeInBackground() {
     onProgress() {},
   });
   proxy.setTarget({ pools: [{ name: config.pools[0].name, servers: [] }] });
-  const work = createDeferred();
+  const work = Promise.withResolvers<void>();
   const observer = controller.onRunStart([server]);
   progress.servers = [];
   observer.onEnd({ summary: "", isOk: true, background: { waitForEnd: () => work.promise } });
