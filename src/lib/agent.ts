@@ -35,6 +35,7 @@ import {
   type Stats,
   type StringRecord,
 } from "./members.js";
+import { checkNodeVersion } from "./node-version.js";
 import type { KeyReport, QueryOptions, QueryReply } from "./queries.js";
 
 /**
@@ -77,6 +78,7 @@ export class Agent {
    * released.
    */
   static async start(options: AgentOptions = {}): Promise<Agent> {
+    checkNodeVersion();
     // Imported lazily so that applications that only use `RpcClient` do not load the agent.
     const { launchEmbeddedAgent } = await import("./embedded.js");
     const listeners = new ListenerRegistry();
