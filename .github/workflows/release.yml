@@ -66,7 +66,7 @@ jobs:
       - name: Check that the tag matches package.json
         run: test "$GITHUB_REF_NAME" = "v$(node -p 'require("./package.json").version')"
       # Debian's mirrors have the source code of the current versions only.
-      - run: apt-get update && apt-get install -y libc6 libc6-dev libstdc++6 libgcc-s1
+      - run: apt-get update && apt-get install -y libc6 libc6-dev libstdc++6 libgcc-s1 libatomic1
       - run: npm run package
       - run: scripts/package/download-sources.sh dist/release/*.tar.gz
       - run: dpkg --install dist/release/*.deb && gossipd version

@@ -141,6 +141,7 @@ describe.runIf(canRun)("npm run package", () => {
     test.for([
       { system: "all libraries", missing: "none", bundled: [] },
       { system: "no C++ library", missing: "libstdc++*", bundled: ["libstdc++"] },
+      { system: "no libatomic", missing: "libatomic*", bundled: ["libstdc++"] },
       { system: "an incomplete C library", missing: "libm.so*", bundled: ["libc", "libstdc++"] },
       { system: "no loader", missing: "ld-*", bundled: ["libc", "libstdc++"] },
     ])(

@@ -8,8 +8,9 @@ cd "$(dirname "$0")/../.."
 # shellcheck source=test/versions/releases.sh
 . test/versions/releases.sh
 
+# The machines have no network, so apt cannot install libatomic1, on which the package depends.
 bootstrap_tree trixie-systemd trixie systemd systemd-sysv dbus haproxy nginx curl iproute2 procps openssl \
-  libnss-myhostname socat
+  libnss-myhostname socat libatomic1
 export SYSTEMD_TREE=$root/trixie-systemd
 
 if [ -z "${GOSSIPD_DEB:-}" ] || [ -z "${GOSSIPD_ARCHIVE:-}" ]; then
