@@ -54,7 +54,6 @@ export async function bundleCli(outdir) {
       chunks ??= assignChunks(entry, getModuleInfo);
       return chunks.get(id);
     },
-    onlyExplicitManualChunks: true,
     hoistTransitiveImports: false,
     sourcemap: true,
     sourcemapExcludeSources: true,

@@ -14,7 +14,7 @@ import { type Plan, planFile } from "./protocol.js";
 const projects = ["fast", "long"];
 
 async function run(plan: Plan): Promise<number> {
-  const vitest = await createVitest("test", { watch: false, project: projects, reporters: [{}] });
+  const vitest = await createVitest({ watch: false, project: projects, reporters: [{}] });
   const specifications = await vitest.globTestSpecifications([...plan.testFilters]);
   if (specifications.length === 0) {
     printMessage(`mutate: no test file matches ${plan.testFilters.join(" or ")}; use --tests`);

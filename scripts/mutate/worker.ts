@@ -70,11 +70,6 @@ class RecordingRunner extends TestRunner {
     this.#tests = tests;
   }
 
-  /** Vitest evaluates a set-up file again on every import. */
-  override importFile(file: string): unknown {
-    return super.importFile(file, "setup");
-  }
-
   override onBeforeTryTask(...args: Parameters<TestRunner["onBeforeTryTask"]>): void {
     super.onBeforeTryTask(...args);
     reached = new Set();

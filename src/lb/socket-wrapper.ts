@@ -2,7 +2,7 @@ import type { Socket } from "node:net";
 import { Duplex } from "node:stream";
 
 /**
- * Hides a socket behind a plain stream. The HTTP client of current Node.js releases refuses a socket
+ * Hides a socket behind a plain stream. The HTTP client of Node.js refuses a socket
  * that has unread data, which would fail a service that greets first, such as MySQL or SMTP.
  *
  * `Duplex.from` does the same at a higher cost, which adds up in a large pool.

@@ -45,7 +45,7 @@ check_project_install() (
   echo '{ "name": "consumer", "version": "1.0.0" }' > package.json
   npm install "$2" > /dev/null
   node -e 'import("gossipd").then(({ Agent }) => Agent.start.call)'
-  node --no-warnings -e 'require("gossipd").Agent.start.call'
+  node -e 'require("gossipd").Agent.start.call'
   # The SBOM must list each bundled package in the version that was bundled.
   npm sbom --omit=dev --sbom-format=cyclonedx > sbom.json
   bundled=$(grep -E '^[@a-z][^ ]* [0-9]+\.[0-9]+\.[0-9]+$' node_modules/gossipd/dist/bundle/THIRD-PARTY.txt)
