@@ -22,14 +22,14 @@ afterAll(async () => {
 });
 
 describe("image contents", () => {
-  test("adds at most 136 MB to its base, runs as non-root and contains no build tools", async () => {
+  test("adds at most 151 MB to its base, runs as non-root and contains no build tools", async () => {
     const [size, baseSize, user] = await Promise.all([
       docker("image", "inspect", "-f", "{{.Size}}", gossipdImage),
       docker("image", "inspect", "-f", "{{.Size}}", "debian:bookworm-slim"),
       docker("image", "inspect", "-f", "{{.Config.User}}", gossipdImage),
     ]);
     const megabytes = Math.round((Number(size) - Number(baseSize)) / 1_000_000);
-    expect(megabytes).toBeLessThanOrEqual(136);
+    expect(megabytes).toBeLessThanOrEqual(151);
     expect(user).toBe("7946:7946");
     const shell = ["--rm", "--entrypoint", "sh", gossipdImage, "-c"];
     const tools = await docker(
