@@ -3,7 +3,6 @@ import type { Address } from "../base/cluster/address.js";
 import { isPublicIp } from "../base/cluster/ip-ranges.js";
 import { stateTagName } from "../base/cluster/member.js";
 import { asOperatorErrorOrRethrow, catchOperatorError } from "../base/errors.js";
-import { encodeBase64 } from "../base/text/base64.js";
 import { EventHub } from "../handlers/dispatch/event-hub.js";
 import { HandlerJournal } from "../handlers/journal/handler-journal.js";
 import { getInheritedEnvironment } from "../handlers/script/handler-input.js";
@@ -405,7 +404,7 @@ function loadJournal(
       encryptKey,
       rpcAuth,
       httpToken,
-      ...(files.keyring?.keys().map(encodeBase64) ?? []),
+      ...(files.keyring?.keys().map((key) => key.toBase64()) ?? []),
     ],
     onRunFinished: (event) => history.record(event),
   });

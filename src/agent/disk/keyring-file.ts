@@ -3,7 +3,6 @@ import type { WarningCallback } from "../../base/json/ignored-json.js";
 import { warnAboutIgnoredJson } from "../../base/json/ignored-json.js";
 import { isStringArray } from "../../base/json/json-object.js";
 import { parseFirstJsonValue } from "../../base/json/json-value.js";
-import { encodeBase64 } from "../../base/text/base64.js";
 import type { Bytes } from "../../base/units.js";
 import { readTextFile } from "../../system/files/read-text.js";
 import { wrapSystemError, wrapSystemErrorAsync } from "../../system/system-errors.js";
@@ -69,14 +68,22 @@ function readKeys(
 export async function saveKeyring(path: string, keys: readonly Bytes[]): Promise<void> {
   const errorPrefix = `Failed to write keyring file: open ${path}`;
   await wrapSystemErrorAsync(errorPrefix, () =>
-    replaceJsonInFile(path, keys.map(encodeBase64), "as before"),
+    replaceJsonInFile(
+      path,
+      keys.map((key) => key.toBase64()),
+      "as before",
+    ),
   );
 }
 
 /** Like {@link saveKeyring}, but blocks the event loop. */
 export function saveKeyringSync(path: string, keys: readonly Bytes[]): void {
   wrapSystemError(`Failed to write keyring file: open ${path}`, () =>
-    replaceJsonInFileSync(path, keys.map(encodeBase64), "as before"),
+    replaceJsonInFileSync(
+      path,
+      keys.map((key) => key.toBase64()),
+      "as before",
+    ),
   );
 }
 

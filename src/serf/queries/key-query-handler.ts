@@ -1,7 +1,6 @@
 import { encryptionNotEnforcedMessage } from "../../base/cluster/key-report.js";
 import { catchOperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
-import { encodeBase64 } from "../../base/text/base64.js";
 import type { Bytes } from "../../base/units.js";
 import { emptyBytes } from "../../wire/bytes.js";
 import { DecodeError, tryDecode } from "../../wire/errors.js";
@@ -119,8 +118,8 @@ export function handleListKeys(
     return failureResponse(log, "Keyring is empty (encryption not enabled)");
   if (!keyring.isEnforced) return failureResponse(log, encryptionNotEnforcedMessage);
   log.info({}, "Received list-keys query");
-  const keys = keyring.keys().map(encodeBase64);
-  const primaryKey = encodeBase64(keyring.primary);
+  const keys = keyring.keys().map((key) => key.toBase64());
+  const primaryKey = keyring.primary.toBase64();
   const full = encodeSerfMessage({ ...baseResponse, result: true, keys, primaryKey });
   if (fits(full)) return full;
   // Estimate how many keys can fit. Serf 0.9.4 panics if the keyring has fewer keys than this
