@@ -135,8 +135,8 @@ async function checkCommand(
   const exit = await raceTimeout(timeout, child.exited);
   // Kill leftover processes, which would otherwise accumulate with every check.
   child.signal("SIGKILL");
-  // Drain any output that is still in the pipe.
-  await new Promise((resolve) => setImmediate(resolve));
+  // The exit can be reported before the output. A command that timed out may never exit.
+  if (exit !== undefined) await child.finishReading(0);
   child.closeOutput();
   const failure =
     exit === undefined ? `timed out after ${formatDuration(timeout)}` : describeExit(exit);
