@@ -42,6 +42,15 @@ describe("exec checks", () => {
     expect(await runCheck(exec("echo one; echo two >&2; exit 1"))).toMatch(/: exit status 1: two$/);
   });
 
+  // When one child exits, Node.js reaps all that have exited, even if it has not read their output.
+  test("includes the last output line of checks that exit at the same time", async () => {
+    const command = "echo down; exit 1";
+    for (let round = 0; round < 20; round++) {
+      const failures = await Promise.all(Array.from({ length: 8 }, () => runCheck(exec(command))));
+      expect(failures).toEqual(Array(8).fill(`${command}: exit status 1: down`));
+    }
+  });
+
   test("omits colours from the last output line", async () => {
     const command = "printf '\\033[31mdown\\n\\033[0m'; exit 1";
     expect(await runCheck(exec(command))).toMatch(/status 1: down$/);
