@@ -84,7 +84,8 @@ export function createRequestHandler({
   host,
   limits,
 }: HttpServerState): (exchange: HttpExchange) => void {
-  const app = new Hono<HttpEnv>();
+  // A trailing slash is ignored, as in `/healthz/`.
+  const app = new Hono<HttpEnv>({ strict: false });
   app.use(async ({ env, req }, next) => {
     for (const [name, value] of Object.entries(commonHeaders)) env.outgoing.setHeader(name, value);
     rejectCrossSiteRequest(env);

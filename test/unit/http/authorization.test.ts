@@ -37,6 +37,17 @@ test.for([
   },
 );
 
+test("a path with a trailing slash responds and is protected like the path itself", async () => {
+  const url = await startForNeighbour("right");
+  const headers = { authorization: "Bearer right" };
+  for (const path of readPaths.filter((path) => path !== "/")) {
+    expect(await fetchStatus(`${url}${path}/`), path).toBe(openPaths.includes(path) ? 200 : 401);
+    expect(await fetchStatus(`${url}${path}/`, { headers }), path).toBe(
+      await fetchStatus(`${url}${path}`, { headers }),
+    );
+  }
+});
+
 test.for([
   { token: "right", authorization: "Bearer right", status: 200 },
   { token: "right", authorization: "Bearer wrong", status: 401 },
