@@ -103,6 +103,9 @@ export function createRequestHandler({
     if (method === "POST") {
       app.post(path, (c, next) => {
         authorizeWriteRequest(c.env, c.req.path);
+        // For a body of unknown length, the middleware passes the request to the global `Request`
+        // constructor. That rejects the adapter's lightweight request, but accepts its clone.
+        c.req.raw = c.req.raw.clone();
         return limitBody(c, next);
       });
     }

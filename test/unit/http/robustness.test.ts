@@ -90,6 +90,25 @@ test("responds 408 to incomplete headers or an incomplete body", async () => {
   expect(fixture.host.api.calls).toEqual([]);
 });
 
+test.for([
+  {
+    framing: "a chunked body",
+    header: "Transfer-Encoding: chunked\r\n",
+    body: '8\r\n{"name":\r\n9\r\n"deploy"}\r\n0\r\n\r\n',
+    status: 200,
+    calls: 1,
+  },
+  { framing: "neither a body nor a length", header: "", body: "", status: 400, calls: 0 },
+])("responds $status to a POST with $framing", async ({ header, body, status, calls }) => {
+  const fixture = await startHttpFixture();
+  const client = await RawHttpClient.open(fixture.address);
+  const headers = `Authorization: Bearer right\r\nContent-Type: application/json\r\n${header}`;
+  client.send(formatGetRequest("/v1/event", headers).replace("GET", "POST") + body);
+  await client.waitForResponses();
+  expect(client.statuses).toEqual([status]);
+  expect(fixture.host.api.calls).toHaveLength(calls);
+});
+
 test("responds 413 to a chunked body that exceeds the limit", async () => {
   const fixture = await startHttpFixture();
   const client = await RawHttpClient.open(fixture.address);
