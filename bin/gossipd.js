@@ -42,8 +42,8 @@ if (Number.parseInt(process.versions.node, 10) < 26) {
 // This file is CommonJS (see bin/package.json), because the ES module loader slows down start-up.
 const { enableCompileCache } = require("node:module");
 
-// With the compile cache, the agent starts with 23 % fewer instructions. The cache is inside the
-// package, so that only users who may change the program can change it. It does nothing if the
+// The compile cache shortens the start (see "Process start-up" in docs/architecture.md). It is inside
+// the package, so that only users who may change the program can change it. It does nothing if the
 // directory is not writable.
 enableCompileCache(`${__dirname}/../dist/.compile-cache`);
 

@@ -67,7 +67,7 @@ SHLVL=$((SHLVL - 1))
 [ "$SHLVL" -gt 0 ] || unset SHLVL
 [ "$PATH" != /sbin:/usr/sbin:/bin:/usr/bin ] || grep -qz ^PATH= /proc/$$/environ 2>&- || unset PATH
 
-# Optimizing on the main thread saves 3 MB after ten minutes, because each compiler thread keeps memory of its own.
+# Optimizing on the main thread saves memory, because each compiler thread keeps some of its own.
 # Measure before adding a flag: most V8 flags invalidate the code cache of Node's built-in modules.
 set -- "$_gossipd_home/node" --no-concurrent-recompilation "$_gossipd_home/start.cjs" --as "$_gossipd_command" "$@"
 

@@ -2,9 +2,9 @@
 // compile.sh recorded.
 //
 // Node's own compile cache is per user, and omits functions that are compiled on their first call,
-// which most are. This cache is shared by all users and comes from a real run. With it, the agent
-// starts with 35 % fewer instructions. If the V8 version or flags differ, V8 rejects the cache and
-// compiles the source as usual.
+// which most are. This cache is shared by all users and comes from a real run. If the V8 version or
+// flags differ, V8 rejects the cache and compiles the source as usual. "Process start-up" in
+// docs/architecture.md has the gain.
 
 // See bin/gossipd.js. Here the command follows `--as PATH`.
 if (process.argv[4] === "agent" || process.argv[4] === "run")

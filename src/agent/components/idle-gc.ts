@@ -114,7 +114,10 @@ const nodeMajorVersion = Number.parseInt(process.versions.node, 10);
 const maxTunableVersion = 26;
 let isTuned = false;
 
-/** Heap measurement and garbage collection for the current process. */
+/**
+ * Heap measurement and garbage collection for the current process. "Process start-up" in
+ * docs/architecture.md has the gain of each V8 flag.
+ */
 export const v8GcHooks: Pick<IdleGcSchedulerDeps, "collect" | "committedBytes"> = {
   committedBytes: () => {
     const { malloced_memory, total_physical_size } = getHeapStatistics();
@@ -127,12 +130,12 @@ export const v8GcHooks: Pick<IdleGcSchedulerDeps, "collect" | "committedBytes"> 
     if (shouldTune) setFlagsFromString("--optimize-for-size --semi-space-growth-factor=1");
     isTuned = true;
     // Startup code never runs again, so make V8 flush unused bytecode in this collection instead of
-    // after the default of six collections. This saves about 1 MiB.
+    // after the default of six collections.
     if (shouldTune) setFlagsFromString("--bytecode-old-age=1");
     collectAll();
     // Restore the bytecode age, and collect the young generation when it is 10 % full, before
-    // garbage has dirtied all of its pages, which saves 1.3 MiB. The flag is set at runtime because
-    // V8 would reject the code cache if it were on the command line.
+    // garbage has dirtied all of its pages. The flag is set at runtime because V8 would reject the
+    // code cache if it were on the command line.
     if (shouldTune) setFlagsFromString("--bytecode-old-age=6 --minor-gc-task-trigger=10");
   },
 };
