@@ -465,7 +465,7 @@ const summarize = (kind: string, address: string) =>
 /** The events that each member cycles through. */
 const eventCycle = ["member-update", "member-failed", "member-join"] as const;
 
-test("runs the join and leave/failed handlers in event order while an earlier unfiltered handler moves on", async () => {
+test("passes an event through all of its handlers before the next event starts", async () => {
   const { hub, advance, gate, waitForRuns, readOutput } = createTestHub([
     "*=echo heard >>$DIR/order",
     "member-join=cd $DIR || exit; read _ <gate; echo added >>order",
@@ -475,12 +475,10 @@ test("runs the join and leave/failed handlers in event order while an earlier un
   hub.dispatch(memberEvent("member-join", createMember("a")));
   await waitForRuns(1);
   hub.dispatch(memberEvent("member-failed", createMember("b")));
-  await advance(2_000);
-  await waitForRuns(2);
-  expect(readOutput("order")).toBe("heard\nheard\n");
+  await advance(30_000);
   await open();
   await waitForRuns(4);
-  expect(readOutput("order")).toBe("heard\nheard\nadded\nremoved\n");
+  expect(readOutput("order")).toBe("heard\nadded\nheard\nremoved\n");
 });
 
 test.runIf(process.platform === "linux").for([

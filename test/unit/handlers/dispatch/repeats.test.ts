@@ -52,14 +52,16 @@ test.for([
 });
 
 test.for([
-  { others: ["member-join=lb up", "member-leave=lb down"], count: 2 },
-  { others: ["member-join=add", "member-leave=remove"], count: 1 },
-  { others: ["member-join=lb up"], count: 1 },
-  { others: ["member-join,member-leave=lb update"], count: 1 },
-  { others: ["member-join=lb up", "member-leave,member-failed=lb down"], count: 1 },
-])("a command for failures alone runs $count times beside $others", async ({ count, others }) => {
-  const site = createWithFailingWriter(write, ...others, "member-failed=lb failed");
-  expect(await listRuns(site, "lb failed", change("failed", "x"))).toHaveLength(count);
+  { others: ["member-join=lb up", "member-leave=lb down"], command: "lb failed" },
+  { others: ["member-join=$HOOKS/add", "member-leave=$HOOKS/remove"], command: "$HOOKS/replace" },
+  { others: ["member-join=bash add", "member-leave=bash remove"], command: "bash replace" },
+  { others: ["member-join=add", "member-leave=remove"], command: "lb failed" },
+  { others: ["member-join=lb up"], command: "lb failed" },
+  { others: ["member-join,member-leave=lb update"], command: "lb failed" },
+  { others: ["member-join=lb up", "member-leave,member-failed=lb down"], command: "lb failed" },
+])("member-failed=$command runs once beside $others", async ({ command, others }) => {
+  const site = createWithFailingWriter(write, ...others, `member-failed=${command}`);
+  expect(await listRuns(site, command, change("failed", "x"))).toHaveLength(1);
 });
 
 test("nothing is repeated after a handler that is only slow, or whose failure is not retried", async () => {
@@ -250,7 +252,10 @@ describe("a merged departure whose address another member has taken", () => {
   });
 
   test("is repeated once that member is gone too", async () => {
-    expect(await listRepeats(change("failed", "x2"))).toEqual(["reload member-leave x1"]);
+    expect(await listRepeats(change("failed", "x2"))).toEqual([
+      "reload member-leave x1",
+      "reload member-failed x2",
+    ]);
   });
 });
 
@@ -320,15 +325,13 @@ test("a script gets its repeat although a reload has changed its filters", async
 });
 
 describe("the last run of a removed handler that was passed", () => {
-  test("does not delay a join for the remaining handlers", async () => {
+  test("holds up a join, and then causes no repeat that would remove the member", async () => {
     const site = createWithFailingWriter(write, "first", "second");
     await site.send(change("leave", "x"));
     await site.advance(3_000);
     site.setHandlers(["first", "second"]);
-    expect(await site.send(change("join", "x"))).toEqual([
-      "first member-join x",
-      "second member-join x",
-    ]);
+    expect(await site.send(change("join", "x"))).toEqual([]);
+    expect(await site.advance(120_000)).toEqual(["first member-join x", "second member-join x"]);
   });
 
   test("does not bring back its update's tags after a later join", async () => {

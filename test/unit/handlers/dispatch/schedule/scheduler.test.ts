@@ -35,17 +35,25 @@ test.for([
   { roles: { new: "web", other: "db" }, runs: ["all member-join new", "all member-leave old"] },
   { roles: { new: "web", other: "web" }, runs: ["all member-leave old", "all member-join new"] },
   { roles: { new: "db", other: "lb" }, runs: ["all member-leave old", "all member-join new"] },
-])("runs $runs when a web server leaves during a slow join, with $roles", async (example) => {
-  const site = new VirtualHub(["member-join=notify", "all"]);
-  site.script = (_line, script) => ({ takes: script === "notify" ? 5_000 : 0 });
-  site.members = Object.entries(example.roles).map(([name, role], index) =>
-    createMember(name, { ip: `10.0.0.${index + 1}`, tags: { role } }),
-  );
-  const old = createMember("old", { tags: { role: "web" } });
-  await site.send(memberEvent("member-join", site.members[0]));
-  const runs = await site.send(memberEvent("member-leave", old));
-  expect([...runs, ...(await site.advance(5_000))]).toEqual(example.runs);
-});
+])(
+  "runs $runs when a web server leaves while a join waits for a busy script, with $roles",
+  async (example) => {
+    const site = new VirtualHub([
+      "member-join,user=notify",
+      "member-join,member-leave,member-failed=all",
+    ]);
+    site.script = (line) => ({ takes: line === "notify user deploy" ? 5_000 : 0 });
+    site.members = Object.entries(example.roles).map(([name, role], index) =>
+      createMember(name, { ip: `10.0.0.${index + 1}`, tags: { role } }),
+    );
+    const old = createMember("old", { tags: { role: "web" } });
+    await site.send(userEvent("deploy"));
+    await site.send(memberEvent("member-join", site.members[0]));
+    const runs = await site.send(memberEvent("member-leave", old));
+    runs.push(...(await site.advance(5_000)));
+    expect(runs.filter((run) => run.startsWith("all"))).toEqual(example.runs);
+  },
+);
 
 test("warns when a user event stops waiting for background work, and not when that has ended", async () => {
   const site = new VirtualHub(["user=deploy"]);

@@ -3,7 +3,7 @@ import { change, userEvent } from "../../../../support/handlers/handler-events.j
 import { createManualHub, VirtualHub } from "../../../../support/handlers/virtual-hub.js";
 
 const warning = expect.stringMatching(
-  /^WARN handler is slow.*list it last.*"slow":"slow","next":"next"/,
+  /^WARN handler is slow.*"background:".*"slow":"slow","next":"next"/,
 );
 
 test("names a handler once it has held up a later one for 2 s, although it never exits", async () => {
@@ -38,4 +38,14 @@ test.for([
     await site.advance(10_000);
   }
   expect(site.log.lines).toEqual(lines);
+});
+
+test("names a handler that is listed last once it holds up the next event", async () => {
+  const site = new VirtualHub(["next", "slow"]);
+  site.script = (_line, script) => ({ takes: script === "slow" ? 8_000 : 0 });
+  await site.send(change("join", "x"));
+  await site.advance(3_000);
+  expect(site.log.lines).toEqual([]);
+  await site.send(change("leave", "y"));
+  expect(site.log.lines).toEqual([warning]);
 });

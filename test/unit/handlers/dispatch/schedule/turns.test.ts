@@ -140,12 +140,14 @@ test("a command does not overlap itself as a state and an event handler, whateve
 });
 
 test("scripts that each take joins, leaves and failures do not form a group", async () => {
-  const site = createManualHub(
-    ...["first", "second"].map((script) => `member-join,member-leave,member-failed=${script}`),
+  const site = await createManualPool(
+    ["first", "second"].map((script) => `member-join,member-leave,member-failed=${script}`),
+    [],
   );
-  await site.send(change("join", "x"), change("leave", "y"));
-  expect(await site.finish("first")).toEqual(["second member-join x"]);
-  expect(await site.advance(2_000)).toEqual(["first member-leave y"]);
+  expect(await site.deliver([poolServer("x")], 10_000)).toEqual([
+    "first member-join x",
+    "second member-join x",
+  ]);
 });
 
 test("a group's scripts get changes in the order of arrival, not of configuration", async () => {

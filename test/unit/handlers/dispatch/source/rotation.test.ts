@@ -134,7 +134,7 @@ describe("a script that a reload adds", () => {
     await site.deliver([a, b]);
     await site.finish("old", "failed");
     expect(await site.advance(1_000)).toEqual(["old member-leave b"]);
-    expect(await listNewRuns(site, "old")).toEqual(["new member-join a", "new member-join b"]);
+    expect(await listNewRuns(site, "old")).toEqual(["new member-join a b"]);
   });
 
   test("does not get the departure of a server whose address has been reused", async () => {

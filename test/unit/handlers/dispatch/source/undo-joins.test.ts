@@ -93,11 +93,24 @@ test("does not mix an undo with a real departure, whose failure is retried", asy
   ]);
 });
 
-test("does not repeat an undo that has passed the undo of an earlier handler", async () => {
+test("runs the undo and the join of one handler before those of the next", async () => {
   const site = await createPool(["slow", "next"], [a]);
   site.fail(/join/);
   await site.deliver([a, b]);
   site.script = (_line, script) => ({ takes: script === "slow" ? 5_000 : 0 });
+  expect(await site.advance(60_000)).toEqual([
+    "slow member-leave b",
+    "slow member-join b",
+    "next member-leave b",
+    "next member-join b",
+  ]);
+});
+
+test("does not repeat an undo that has passed the undo of an earlier handler", async () => {
+  const site = await createPool(["slow", "next"], [a]);
+  site.fail(/join/);
+  await site.deliver([a, b]);
+  site.script = (line) => ({ takes: line === "slow member-leave b" ? 15_000 : 0 });
   expect(await site.advance(60_000)).toEqual([
     "slow member-leave b",
     "next member-leave b",
