@@ -53,7 +53,7 @@ function getHandlerState(
 ): HandlerStatus {
   const { filters, coversAllMemberEvents, kind, retries, script } = configured;
   const { journal } = hub;
-  const { backoff, followsPool, waiting } = hub.getQueueStatus(configured);
+  const { appliesPool, backoff, waiting } = hub.getQueueStatus(configured);
   const { counts, times } = journal.getStats(configured);
   const runs = journal.getHandlerRuns(configured);
   const running = runs.findLast(({ end }) => end === undefined);
@@ -64,7 +64,7 @@ function getHandlerState(
     script: journal.redactScript(script),
     filters,
     kind,
-    retries: retries || followsPool,
+    retries: retries || appliesPool,
     running: running === undefined ? null : toHandlerRun(running),
     waiting,
     resting: backoff

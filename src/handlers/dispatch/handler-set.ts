@@ -5,6 +5,7 @@ import {
   type ConfiguredScript,
   type EventFilter,
   type EventLabel,
+  isBackgroundSpec,
   isEventHandlerSpec,
   isStateHandlerSpec,
   listConfiguredScripts,
@@ -89,7 +90,8 @@ export class HandlerSet {
 }
 
 function getScriptId(spec: AnyHandlerSpec): string {
-  return `${isStateHandlerSpec(spec) ? spec.filter : "event"}=${spec.script}`;
+  if (isStateHandlerSpec(spec)) return `${spec.filter}=${spec.script}`;
+  return `${spec.background ? "background" : "event"}=${spec.script}`;
 }
 
 /** `filters` are all event filters of the script. The caller sets what a reload can change. */
@@ -102,6 +104,7 @@ function createHandler(
   // so all such scripts share a lock. Any other script is a group of its own.
   const takesChanges = filters.some(({ kind }) => kind.startsWith("member-"));
   const isPartial = takesChanges && !matchesJoinLeaveAndFailedEvents(filters);
+  const isBackground = isBackgroundSpec(spec);
   return {
     script: spec.script,
     scriptId: getScriptId(spec),
@@ -110,11 +113,12 @@ function createHandler(
       filters.some((filter) => matchesEventFilter(filter, { kind: "member-join" })),
     stateSpec: isStateHandlerSpec(spec) ? spec : undefined,
     followsPool,
+    isBackground,
     takes: (event) =>
       isStateHandlerSpec(spec)
         ? event.kind.startsWith("member-")
         : matchesEventFilter(spec.filter, event),
-    group: isPartial ? sharedGroup : getScriptId(spec),
+    group: isPartial && !isBackground ? sharedGroup : getScriptId(spec),
     index: 0,
     hasRetryPrefix: false,
     isRemoved: false,

@@ -2,7 +2,7 @@ import { groupBy } from "../../../base/collections.js";
 import type { QueryEvent, UserEvent } from "../../../serf/events.js";
 import type { LamportTime } from "../../../wire/serf-messages.js";
 import { type Arrival, isNonEmpty, MessageDelivery } from "../delivery.js";
-import type { Handler } from "../handler.js";
+import { type Handler, isOrdered } from "../handler.js";
 
 /** For each script, and for user events and queries separately. */
 const limits = {
@@ -13,7 +13,7 @@ const limits = {
 
 /** A user event or query that not all of its handlers have finished. */
 interface QueuedMessage {
-  /** The scripts that take it. */
+  /** The scripts that take it, except for those in the background. */
   readonly scripts: ReadonlySet<string>;
   /** In configuration order. */
   pending: readonly [MessageDelivery, ...MessageDelivery[]];
@@ -42,21 +42,27 @@ export class MessageQueue {
     return [...this.#started].filter(({ isOnFirstAttempt }) => !isOnFirstAttempt);
   }
 
-  /** Lists the times of the messages that are newer than every message that a handler has started. */
+  /**
+   * Lists the times of the messages that are newer than every message that a handler has started.
+   * Background handlers do not count. They run ahead of the others, whose messages would all be lost.
+   */
   listUnstartedLtimes(): readonly LamportTime[] {
-    const ltimes = Array.from(this.messages.values(), ({ pending }) => pending[0].event.ltime);
-    return ltimes.filter((ltime) => ltime > this.#lastStartedLtime);
+    return [...this.messages.values()]
+      .filter(({ pending }) => pending.some(({ handler }) => !handler.isBackground))
+      .map(({ pending }) => pending[0].event.ltime)
+      .filter((ltime) => ltime > this.#lastStartedLtime);
   }
 
   recordStart(delivery: MessageDelivery): void {
     this.#started.add(delivery);
+    if (delivery.handler.isBackground) return;
     this.#lastStartedLtime = Math.max(this.#lastStartedLtime, delivery.event.ltime);
   }
 
   add(handlers: readonly Handler[], event: UserEvent | QueryEvent, arrival: Arrival): void {
     const pending = handlers.map((handler) => new MessageDelivery(handler, event, arrival));
     if (!isNonEmpty(pending)) return;
-    const scripts = new Set(handlers.map(({ script }) => script));
+    const scripts = new Set(handlers.filter(isOrdered).map(({ script }) => script));
     this.messages.set(arrival.eventId, { scripts, pending });
     for (const delivery of pending) this.#all.add(delivery);
     this.#payloadBytes += event.payload.length;

@@ -1,7 +1,8 @@
+import { groupBy } from "../../../base/collections.js";
 import { type Instant, type Millis, seconds } from "../../../base/units.js";
 import { type DispatchContext, findLockHolder, immediately } from "../context.js";
 import type { Delivery, MessageDelivery } from "../delivery.js";
-import type { Handler } from "../handler.js";
+import { type Handler, isOrdered } from "../handler.js";
 import { isEventHandlerSpec } from "../handler-spec.js";
 import type { CompletedRun } from "../script-runner.js";
 
@@ -24,6 +25,11 @@ export class MessageOrder {
     this.#ctx = ctx;
   }
 
+  /** Lists the deliveries of user events and queries whose turn has come. */
+  list(): readonly MessageDelivery[] {
+    return [...this.#listUserEvents(), ...this.#listQueries(), ...this.#listForBackground()];
+  }
+
   /**
    * Lists the deliveries of user events whose turn has come.
    *
@@ -32,16 +38,18 @@ export class MessageOrder {
    * a script move on while a later handler is busy. An event that waits for a retry does not count as
    * in progress, and holds up only the scripts that have yet to get it.
    */
-  *listUserEvents(): Iterable<MessageDelivery> {
+  *#listUserEvents(): Iterable<MessageDelivery> {
     const { user } = this.#ctx.backlog;
-    const retrying = user.listRetrying();
+    const retrying = listOrdered(user.listRetrying());
     yield* retrying;
 
     const stalledScripts = new Set(retrying.map(({ handler }) => handler.script));
     // The scripts that have finished all older events in progress. Undefined if there is no such event.
     let caughtUp: readonly string[] | undefined;
-    for (const { pending, scripts } of user.messages.values()) {
+    for (const { pending: all, scripts } of user.messages.values()) {
+      const pending = listOrdered(all);
       const [next] = pending;
+      if (next === undefined) continue;
       const unfinished = pending.map(({ handler }) => handler.script);
       if (stalledScripts.has(next.handler.script)) {
         for (const script of unfinished) stalledScripts.add(script);
@@ -61,19 +69,34 @@ export class MessageOrder {
    * Lists the deliveries of queries whose turn has come. A query has a deadline, so it waits only for
    * the first attempts at queries, and not for a handler whose script is busy with anything else.
    */
-  *listQueries(): Iterable<MessageDelivery> {
-    yield* this.#ctx.backlog.query.listRetrying();
+  *#listQueries(): Iterable<MessageDelivery> {
+    yield* listOrdered(this.#ctx.backlog.query.listRetrying());
 
     const scriptsWithOlderQuery = new Set<string>();
     for (const { pending } of this.#ctx.backlog.query.messages.values()) {
       let awaitsEarlierHandler = false;
-      for (const query of pending.filter(({ isOnFirstAttempt }) => isOnFirstAttempt)) {
+      for (const query of listOrdered(pending).filter(({ isOnFirstAttempt }) => isOnFirstAttempt)) {
         const { handler } = query;
         if (!awaitsEarlierHandler && !scriptsWithOlderQuery.has(handler.script)) yield query;
         scriptsWithOlderQuery.add(handler.script);
         if (!this.#isBusyWithOtherWork(handler)) awaitsEarlierHandler = true;
       }
     }
+  }
+
+  /**
+   * A background handler waits only for its own script's messages. As for other handlers, a user event
+   * waits for the retry of an older one, and a query does not.
+   */
+  *#listForBackground(): Iterable<MessageDelivery> {
+    const { backlog, handlers } = this.#ctx;
+    // The queues can be long, and are searched before every run.
+    if (!handlers.list.some(({ isBackground }) => isBackground)) return;
+    const isBackground = ({ handler }: MessageDelivery): boolean => handler.isBackground;
+    const userEvents = backlog.user.list().filter(isBackground);
+    for (const [oldest] of groupBy(userEvents, ({ handler }) => handler.group).values())
+      yield oldest;
+    yield* backlog.query.list().filter(isBackground);
   }
 
   /** Two deploys must not overlap because the first runs in the background. Serf waits without a limit. */
@@ -117,4 +140,8 @@ export class MessageOrder {
       .filter(isEventHandlerSpec)
       .some((spec) => spec.script === script && ["*", "user"].includes(spec.filter.kind));
   }
+}
+
+function listOrdered(deliveries: readonly MessageDelivery[]): readonly MessageDelivery[] {
+  return deliveries.filter(({ handler }) => isOrdered(handler));
 }

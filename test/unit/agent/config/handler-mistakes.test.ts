@@ -23,10 +23,26 @@ test.for([
   ["a script that lists them", ["member-join,member-leave,member-failed=./update.sh", alert]],
   ["a handler for all events", [update, "./log.sh"]],
   ["a handler for all three events", [update, "member-join,member-leave,member-failed=./log.sh"]],
+  ["an alert in the background", [update, `background:${alert}`]],
   ["a state handler", [update, "state=./render.sh"]],
   ["one script for each event", ["member-join=./a", "member-leave=./b", "member-failed=./c"]],
 ])("does not warn of missed failures with %s", ([, eventHandlers]) => {
   expect(findMissingHandlerEvents({ eventHandlers, handlerPool: "role=web" })).toEqual([]);
+});
+
+test("warns that a background handler does not apply a pool's changes", () => {
+  const eventHandlers = ["member-join=./add.sh", "background:*=./notify.sh"];
+  expect(findMissingHandlerEvents({ eventHandlers, handlerPool: "role=web" })).toEqual([
+    expect.stringContaining("no handler takes member-leave"),
+  ]);
+});
+
+test("refuses a command that is listed with and without background:", () => {
+  const flags = ["member-join=./x", "background:user=./x"].map((value) => ({
+    flag: "event-handler",
+    value,
+  }));
+  expect(() => loadConfig({ flags, environment: {} })).toThrow('with and without "background:"');
 });
 
 test("does not warn of missed failures without a handler pool", () => {

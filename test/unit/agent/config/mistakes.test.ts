@@ -85,6 +85,9 @@ test.for([
   ["-event-handler=member-join:./join.sh", "is run as a command"],
   ["-event-handler=member-join=", "is empty"],
   ["-event-handler=member-join=a.sh,member-leave=b.sh", "second handler"],
+  ["-event-handler=member-join=a.sh background:member-leave=b.sh", "second handler"],
+  ["-event-handler=backgroud:member-join=x", 'did you mean "background:"?'],
+  ["-event-handler=member-join,background:user=x", "write it once, before the first filter"],
   ["-event-handler=member-join, Member_Leave=x", 'did you mean "member-leave"?'],
 ] as const)("warns about %j", ([word, expected]) => {
   expect(load(word).mistakes).toContainEqual(expect.stringContaining(expected));

@@ -278,7 +278,22 @@ describe("checkHandlerRuns", () => {
   ] as const)("advises a slow handler for %s to work in the %s", ([filter, place]) => {
     const running = { ...run, result: "running" as const, tookMillis: null };
     const report = formatProblems(checkHandlerRuns({ ...state, filters: [filter], running }, now));
-    expect(report.match(/foreground|background/g)).toEqual([place]);
+    expect(report.match(/(?<=in the )(foreground|background)/g)).toEqual([place]);
+  });
+
+  test.for([
+    { kind: "event", filter: "member-leave", problems: 2, remedies: 2 },
+    { kind: "state", filter: "state", problems: 2, remedies: 0 },
+    { kind: "event", filter: "background:member-leave", problems: 0, remedies: 0 },
+  ] as const)("names background: $remedies times for a slow handler of $filter", (example) => {
+    const running = { ...run, result: "running" as const, tookMillis: null };
+    const slow = { ...state, running, times: { sumMillis: 9_000, buckets: [] } };
+    const findings = checkHandlerRuns(
+      { ...slow, kind: example.kind, filters: [example.filter] },
+      now,
+    );
+    expect(findings.filter(({ result }) => result === "warn")).toHaveLength(example.problems);
+    expect(formatProblems(findings).split('"background:"').length - 1).toBe(example.remedies);
   });
 
   test("warns about hanging runs, slow runs and missed membership changes", () => {

@@ -2,9 +2,12 @@ import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../../../src/base/errors.js";
 import {
   formatEventFilter,
+  formatHandlerStatsKey,
   matchesEventFilter,
+  parseAnyHandlerSpec,
   parseEventHandlerSpec,
   parseStreamFilters,
+  validateBackgroundScripts,
 } from "../../../../src/handlers/dispatch/handler-spec.js";
 import type { SerfEvent } from "../../../../src/serf/events.js";
 import { memberEvent, query, userEvent } from "../../../support/handlers/handler-events.js";
@@ -57,6 +60,55 @@ describe("parseEventHandlerSpec", () => {
     ]);
     expect(parseStreamFilters("").map(formatEventFilter)).toEqual(["*"]);
     expect(() => parseStreamFilters("nope")).toThrow(new OperatorError("Invalid event filter"));
+  });
+});
+
+describe("the background: prefix", () => {
+  test.for([
+    { text: "background:*=x", keys: ["background:*:"] },
+    { text: "background:=x", keys: ["background:*:"] },
+    {
+      text: "background:user:a,member-join=x",
+      keys: ["background:user:a", "background:member-join:"],
+    },
+    { text: "background:retry:user:a=x", keys: ["background:retry:user:a"] },
+    { text: "retry:background:user:a=x", keys: ["background:retry:user:a"] },
+    { text: "user:background:a=x", keys: ["user:background:a"] },
+  ])("$text is listed as $keys", ({ keys, text }) => {
+    expect(parseAnyHandlerSpec(text).map(formatHandlerStatsKey)).toEqual(keys);
+  });
+
+  test.for([
+    { text: "background:state=x", error: 'remove the "background:" prefix' },
+    { text: "retry:background:state+json:role=web=x", error: 'remove the "background:" prefix' },
+    { text: "retry:state=x", error: 'remove the "retry:" prefix' },
+    { text: "background:./notify.sh", error: "use background:FILTER=SCRIPT" },
+    { text: "background:background:*=x", error: "Event 'background:*'" },
+  ])("$text is refused", ({ error, text }) => {
+    expect(() => parseAnyHandlerSpec(text)).toThrow(error);
+  });
+
+  test("is refused in the filter of an event stream", () => {
+    expect(() => parseStreamFilters("background:*")).toThrow("Invalid event filter");
+  });
+
+  test.for([
+    { other: "member-join=./x --token secret ", filter: "member-join" },
+    { other: "state=./x --token secret", filter: "state" },
+  ])("is refused for a command that is also listed as $other", ({ filter, other }) => {
+    const specs = ["background:user=./x --token secret", other].flatMap(parseAnyHandlerSpec);
+    expect(() => validateBackgroundScripts(specs)).toThrow(
+      `the same command of ./x has filters with and without "background:" (background:user, ${filter})`,
+    );
+  });
+
+  test("is accepted for another command of the same program", () => {
+    const handlers = [
+      "background:user=./x notify",
+      "background:query=./x notify",
+      "member-join=./x",
+    ];
+    expect(() => validateBackgroundScripts(handlers.flatMap(parseAnyHandlerSpec))).not.toThrow();
   });
 });
 
