@@ -3,21 +3,27 @@ import { describe, expect, test } from "vitest";
 import { formatAddress } from "../../../src/base/cluster/address.js";
 import type { Member, MemberEventKind } from "../../../src/base/cluster/member.js";
 import type { MemberEvent } from "../../../src/serf/events.js";
-import { createTestSerfContext } from "../../support/cluster/serf-context.js";
+import { createTestSerfContext, runTimers } from "../../support/cluster/serf-context.js";
 import { createSerfPeer } from "../../support/members.js";
 
 class Fixture {
   readonly events: MemberEvent[] = [];
-  readonly coalescer = createTestSerfContext({
+  readonly #ctx = createTestSerfContext({
     config: { coalescePeriod: 3_000, quiescentPeriod: 1_000 },
     emit: (event) => void this.events.push(event as MemberEvent),
-  }).memberEvents;
+  });
+  readonly coalescer = this.#ctx.memberEvents;
   readonly #members = new Map<string, Member>();
 
   change(kind: MemberEventKind, member: Member): void {
     const before = this.#members.get(member.name);
     this.#members.set(member.name, member);
-    this.coalescer.handle(0, before === undefined ? { kind, member } : { kind, member, before });
+    const { now } = this.#ctx.localState;
+    this.coalescer.handle(now, before === undefined ? { kind, member } : { kind, member, before });
+  }
+
+  advance(duration: number): void {
+    runTimers(this.#ctx, this.#ctx.localState.now + duration);
   }
 
   /** Applies `changes` within one window and returns the events emitted at its end. */
@@ -201,28 +207,31 @@ test("keeps a handler's list of IPs correct when members reuse each other's IPs"
     host: fc.nat(1),
     port: fc.nat(1),
     action: fc.nat(7),
+    tags: fc.constantFrom({}, { port: "80" }, { state: "starting" }, { state: "ready" }),
+    delay: fc.constantFrom(0, 0, 0, 60, 600, 1_100),
   });
   await fc.assert(
     fc.property(fc.array(step, { maxLength: 40, size: "max" }), (steps) => {
       const fixture = new Fixture();
       const running = new Map<string, Member>();
       const getHost = ({ address }: Member): number | undefined => address.ip.at(-1);
-      for (const { action, host, name, port } of steps) {
+      for (const { action, delay, host, name, port, tags } of steps) {
         const member = running.get(name);
         if (member !== undefined) {
           fixture.change(action % 2 === 0 ? "member-leave" : "member-failed", member);
           if (action === 2) fixture.change("member-reap", { ...member, status: "left" });
           running.delete(name);
         } else if (![...running.values()].map(getHost).includes(host)) {
-          running.set(name, createSerfPeer(name, { host, port: 7_946 + port }));
+          running.set(name, createSerfPeer(name, { host, port: 7_946 + port, tags }));
           fixture.change("member-join", running.get(name) as Member);
         }
         if (action < 2) fixture.coalescer.flush(0);
+        fixture.advance(delay);
       }
       fixture.coalescer.flush(0);
       const listed = new Set<number | undefined>();
       for (const { kind, members } of fixture.events.filter(
-        (event) => event.kind !== "member-reap",
+        ({ kind }) => kind !== "member-reap" && kind !== "member-update",
       ))
         for (const member of members)
           listed[kind === "member-join" ? "add" : "delete"](getHost(member));
