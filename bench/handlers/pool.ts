@@ -16,13 +16,17 @@ import { measureDrains } from "./drain.js";
 
 export const handlerPoolUsage = `  handler-pool [--rounds 3]
       Count the requests that a join and a leave script lose in a deploy, and measure the time until
-      a silent host is removed, with and without -handler-pool, in turns with Serf. Also time
-      "gossipd drain" for an idle server with the README's scripts. Needs root.
+      a silent host is removed, in turns with Serf: with "gossipd agent" beside each application,
+      with "gossipd run", and with -handler-pool as well. Also time "gossipd drain" for
+      an idle server with the README's scripts. Needs root.
 `;
 
 interface Setup {
   readonly kind: AgentKind;
+  /** The balancer's flags. */
   readonly flags: readonly string[];
+  /** Whether the servers run `gossipd agent` beside their application, instead of `gossipd run`. */
+  readonly isSidecar?: boolean;
 }
 
 interface Sample {
@@ -32,8 +36,9 @@ interface Sample {
 
 const setups: Readonly<Record<string, Setup>> = {
   Serf: { kind: "serf", flags: [] },
-  gossipd: { kind: "gossipd", flags: [] },
-  "gossipd with `-handler-pool`": { kind: "gossipd", flags: ["-handler-pool=role=web"] },
+  "`gossipd agent`": { kind: "gossipd", flags: [], isSidecar: true },
+  "`gossipd run`": { kind: "gossipd", flags: [] },
+  "`gossipd run` and `-handler-pool`": { kind: "gossipd", flags: ["-handler-pool=role=web"] },
 };
 
 const poolSize = 3;
@@ -77,7 +82,10 @@ function formatSeconds(millis: Millis): string {
   return `${(millis / 1_000).toFixed(2)} s`;
 }
 
-async function measure({ flags, kind }: Setup, network: Network): Promise<Sample> {
+async function measure(
+  { flags, isSidecar = false, kind }: Setup,
+  network: Network,
+): Promise<Sample> {
   const host = network.host(0);
   const proxy = new ScriptProxy("haproxy", host);
   const servers: SlowStartingServer[] = [];
@@ -87,7 +95,9 @@ async function measure({ flags, kind }: Setup, network: Network): Promise<Sample
     const index = servers.length + 1;
     const name = `web${index}`;
     const program = kind === "serf" ? kind : resolveCommand(kind);
-    servers.push(new SlowStartingServer({ ...network.host(index), name, program, seed: host.ip }));
+    servers.push(
+      new SlowStartingServer({ ...network.host(index), name, program, isSidecar, seed: host.ip }),
+    );
     await eventually(`${name} serves`, () => load.responseCount(name) > 0);
   };
   let agent: BenchAgent | undefined;

@@ -7,7 +7,9 @@ export interface SlowServerOptions extends Host {
   readonly seed: string;
   /** The command that runs gossipd, or "serf" for a Serf agent beside the application. */
   readonly program: readonly string[] | "serf";
-  /** Additional flags for gossipd. */
+  /** Whether gossipd runs as `gossipd agent` beside the application, as Serf always does. */
+  readonly isSidecar?: boolean;
+  /** Additional flags for `gossipd run`. */
   readonly args?: readonly string[];
 }
 
@@ -31,25 +33,26 @@ export class SlowStartingServer {
   /** Undefined if the agent supervises the application. */
   readonly #application: ManagedProcess | undefined;
 
-  constructor({ args = [], program, seed, ...host }: SlowServerOptions) {
+  constructor({ args = [], isSidecar = false, program, seed, ...host }: SlowServerOptions) {
     const command = getApplicationCommand(host.name, host.ip);
     const options = { ...host, tags: { role: "web", port: "8080" }, join: [seed] };
-    if (program === "serf") {
+    if (program === "serf" || isSidecar) {
+      const agent = program === "serf" ? agentCommands.serf : program;
       this.#application = new ManagedProcess(host.name, command, host);
-      this.agent = new AgentProcess([...agentCommands.serf, "agent"], options);
+      this.agent = new AgentProcess([...agent, "agent"], options);
     } else {
       const flags = [`-check-http=${host.ip}:8080/`, ...args, "--", ...command];
       this.agent = new AgentProcess([...program, "run"], { ...options, args: flags });
     }
   }
 
-  get isSerf(): boolean {
+  get isSidecar(): boolean {
     return this.#application !== undefined;
   }
 
   /** Signals all processes at once, as when a container stops. Serf leaves only on SIGINT. */
   async stop(): Promise<void> {
-    const signal = this.isSerf ? "SIGINT" : "SIGTERM";
+    const signal = this.isSidecar ? "SIGINT" : "SIGTERM";
     await Promise.all([this.agent.stop(90_000, signal), this.#application?.stop()]);
   }
 
