@@ -45,7 +45,7 @@ export type OperatorErrorCode =
   | "GOSSIPD_ERR_AUTH_REQUIRED"
   /** The agent rejected the RPC auth token. */
   | "GOSSIPD_ERR_AUTH_INVALID"
-  /** The agent is Serf or an older gossipd and does not support the request. */
+  /** The agent is Serf and does not support the request. */
   | "GOSSIPD_ERR_UNSUPPORTED"
   /** None of the given addresses could be joined. */
   | "GOSSIPD_ERR_JOIN_FAILED"

@@ -35,11 +35,11 @@ export interface RemoteQuery {
 
 /**
  * Thrown by `RpcClient.ask` when the agent does not support the introspection method, because it is
- * a Serf agent or an older gossipd.
+ * a Serf agent.
  */
 export class UnknownIntrospectionMethodError extends OperatorError {
   constructor(topic: string) {
-    super(`the agent does not support the "${topic}" request (it is Serf or an older gossipd)`, {
+    super(`the agent does not support the "${topic}" request (it is Serf)`, {
       code: "GOSSIPD_ERR_UNSUPPORTED",
     });
   }

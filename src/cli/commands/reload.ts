@@ -25,7 +25,7 @@ export const reloadCommand: CliCommand = {
     );
     if (result === undefined) {
       throw new OperatorError(
-        'The agent does not support this command, because it is Serf or an older gossipd. Send it SIGHUP instead, which "gossipd run" also forwards to its application.',
+        'The agent does not support this command, because it is Serf. Send it SIGHUP instead, which "gossipd run" also forwards to its application.',
       );
     }
     const { errors, isApplied, needsRestart, warnings } = result;

@@ -327,9 +327,7 @@ backend cache
       expect(listFailures(result)).toContain(
         `handler: handler *=${directory}/none.sh: file does not exist`,
       );
-      expect(result.findings.map(({ found }) => found)).toContain(
-        "running as member serf (Serf or an older gossipd)",
-      );
+      expect(result.findings.map(({ found }) => found)).toContain("running as member serf (Serf)");
       expect(result.findings.map(({ found }) => found)).toContain(
         `${agent.gossip} is reachable over TCP and UDP (checked from 3 peers)`,
       );

@@ -16,8 +16,8 @@ import { createWatchPing, isHoldAck, portRequestSeq, readObservedPort } from "..
  *
  * - `acked`: it starts with a ping. A gossipd agent acks and keeps the connection open. Any other
  *   agent acks and closes it.
- * - `extended`: like `acked`, for an agent that reported the source port in its last ack. Such an
- *   agent keeps the connection open for longer than earlier releases do.
+ * - `extended`: like `acked`, but it lasts longer, because the last ack showed that the peer is a
+ *   gossipd agent.
  * - `idle`: nothing is sent, so the peer waits for a request until its stream timeout.
  */
 type HoldMode = "acked" | "extended" | "idle";

@@ -183,7 +183,7 @@ test("handlers distinguishes a Serf agent from an agent without handlers", async
   fakeAgent.api.topics = undefined;
   const outcome = await runCliCommand(fakeAgent, "handlers");
   expect(outcome.code).toBe(1);
-  expect(outcome.stdout).toContain("it is Serf or an older gossipd");
+  expect(outcome.stdout).toContain("it is Serf");
   fakeAgent.api.topics = new Map([["handlers", { handlers: [], journal: null }]]);
   expect(await runCliCommand(fakeAgent, "handlers")).toMatchObject({
     code: 0,

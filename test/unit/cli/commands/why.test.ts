@@ -113,7 +113,7 @@ Timeline:
   TIME  a,b  web declared failed: connection refused (1 confirmation)
 
 Searched the last 1h0m0s. Reports from: a and b.
-No event history (Serf or an older gossipd): serf1.
+No event history (Serf): serf1.
 No response from: mute.
 `);
     expect(code).toBe(0);

@@ -276,7 +276,7 @@ describe("stream accounting and limits", () => {
     const outputs = node.takeOutputs();
     expect(outputs).toMatchObject([{ kind: "dial", isHeld: true }, { kind: "write" }]);
     const { stream } = outputs[0] as { stream: StreamId };
-    node.reply(stream, { kind: "ack", seq: 1, payload: Uint8Array.of(1) });
+    node.reply(stream, { kind: "ack", seq: 1, payload: Uint8Array.of(1, 0, 9) });
     expect(node.takeOutputs()).toEqual([]);
     node.swim.receiveStream(node.now, stream, Uint8Array.of(2));
     expect(node.takeOutputs()).toEqual([{ kind: "close", stream }]);

@@ -74,21 +74,19 @@ test("replaces an idle connection to a Serf agent within 8 s, opening the new on
 
 test("keeps a connection that a gossipd agent holds open for most of a minute", () => {
   const node = watchMembers(1);
-  node.reply(takeStream(node), { kind: "ack", seq: 0, payload: Uint8Array.of(1) });
+  node.reply(takeStream(node), { kind: "ack", seq: 1, payload: Uint8Array.of(1, 0, 9) });
   node.run(seconds(50));
   expect(node.takeOutputs().filter(({ kind }) => kind !== "packet")).toEqual([]);
 });
 
-test.for([
-  { peer: "an earlier release", payload: Uint8Array.of(1), renewals: 11 },
-  { peer: "an agent that reports the source port", payload: Uint8Array.of(1, 0, 9), renewals: 4 },
-])("renews the connection to $peer $renewals times in 11 minutes", ({ payload, renewals }) => {
+test("renews the connection to a gossipd agent 4 times in 11 minutes", () => {
+  const payload = Uint8Array.of(1, 0, 9);
   const node = watchMembers(1);
   for (; node.now < minutes(11); node.run(100)) {
     const dial = node.takeDial();
     if (dial !== undefined) node.reply(dial.stream, { kind: "ack", seq: 1, payload });
   }
-  expect(node.swim.counters.streamsDialled).toBe(1 + renewals);
+  expect(node.swim.counters.streamsDialled).toBe(1 + 4);
 });
 
 test("stops opening idle connections to a running peer that closes them early", () => {
@@ -164,7 +162,7 @@ test("holds connections to at most 100 members", () => {
 test("keeps a watcher's connection open for 270 s", () => {
   const node = SwimHarness.started();
   expect(node.request(createWatchPing(0, "me", "m2"))).toEqual({
-    reply: { kind: "ack", seq: 0, payload: Uint8Array.of(1) },
+    reply: { kind: "ack", seq: 0, payload: Uint8Array.of(1, 40_000 >> 8, 40_000 & 0xff) },
     closed: false,
   });
   node.run(seconds(269));
@@ -195,7 +193,7 @@ test("keeps watching an established member when new ones take its place on the r
   expect(node.takeOutputs()).toContainEqual({ kind: "close", stream: established });
 });
 
-const holdAck = { kind: "ack", seq: 1, payload: Uint8Array.of(1) } as const;
+const holdAck = { kind: "ack", seq: 1, payload: Uint8Array.of(1, 0, 9) } as const;
 
 /** Returns the time until the node dials again, and the new stream. */
 function awaitDial(node: SwimHarness): { delay: Millis; stream: StreamId } {
