@@ -1,6 +1,7 @@
 import { asOperatorErrorOrRethrow, catchOperatorError, OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import type { EventHub } from "../../handlers/dispatch/event-hub.js";
+import { createScriptNamer, parseAnyHandlerSpec } from "../../handlers/dispatch/handler-spec.js";
 import { tagsEqual } from "../../serf/tags.js";
 import { parseLogLevel, pickMoreVerboseLevel } from "../log/log-levels.js";
 import type { LogRouter } from "../log/log-router.js";
@@ -129,8 +130,9 @@ export function logSettingChanges(log: StructuredLogger, before: Settings, after
   if (hasChanged("eventHandlers", before, after)) {
     const removed = subtract(before.eventHandlers, after.eventHandlers);
     const added = subtract(after.eventHandlers, before.eventHandlers);
-    for (const handler of removed) log.info({ handler }, "event handler removed");
-    for (const handler of added) log.info({ handler }, "event handler added");
+    for (const handler of nameHandlers(removed, before))
+      log.info({ handler }, "event handler removed");
+    for (const handler of nameHandlers(added, after)) log.info({ handler }, "event handler added");
     if (removed.length + added.length === 0) log.info({}, "event handlers reordered");
   }
   // Log only the names, because the values may be secrets.
@@ -170,5 +172,14 @@ function subtract(list: readonly string[], toRemove: readonly string[]): string[
     const index = remaining.indexOf(item);
     if (index >= 0) remaining.splice(index, 1);
     return index < 0;
+  });
+}
+
+/** Replaces the command in each value of `-event-handler` with its name, which has no arguments. */
+function nameHandlers(values: readonly string[], { eventHandlers }: Settings): readonly string[] {
+  const nameScript = createScriptNamer(eventHandlers.flatMap(parseAnyHandlerSpec));
+  return values.map((value) => {
+    const script = parseAnyHandlerSpec(value)[0]?.script ?? value;
+    return value.slice(0, value.length - script.length) + nameScript(script);
   });
 }

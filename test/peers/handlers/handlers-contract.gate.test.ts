@@ -233,7 +233,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
           /\[INFO\] {1,2}agent: Received event: user-event: logged\n/,
           /\[INFO\] {1,2}agent: Received event: query: load\n/,
           /\[DEBUG\] agent: Event 'query' script output: 0\.42(\n|\\n)/,
-          /\[ERR\] agent: Error invoking script 'cd .*/,
+          /\[ERR\] agent: Error invoking script 'cd.*/,
           agent === serfAgent ? /': exit status 1\n/ : /': exit status 1 output=never details=/,
         ])
           await expect.poll(() => agent.output).toMatch(line);

@@ -257,7 +257,7 @@ describe.skipIf(noSyslog || missingNamespaces() !== undefined)(
         "<133>TIME serf[PID]: agent: Serf agent starting",
         "<133>TIME serf[PID]: serf: EventMemberJoin: member IP",
         "<133>TIME serf[PID]: agent: Received event: member-join",
-        "<131>TIME serf[PID]: agent: Error invoking script 'exit 3': exit status 3",
+        "<131>TIME serf[PID]: agent: Error invoking script 'exit': exit status 3",
         "<133>TIME serf[PID]: agent: requesting graceful leave from Serf",
         "<133>TIME serf[PID]: serf: EventMemberLeave: member IP",
       ]);

@@ -113,7 +113,7 @@ export class MessageOrder {
     if (!hasWaitedInVain) return;
     this.#waits = this.#waits.filter((wait) => wait.script !== script);
     this.#ctx.log.warn(
-      { script },
+      { script: this.#ctx.journal.nameScript(script) },
       'handler has left a process running; starting its next user event anyway. End the script with "wait", or redirect the output of that process',
     );
   }

@@ -41,7 +41,7 @@ export class PoolWarnings {
     if (missed === undefined || wanted.some(({ tags }) => pool.selects(tags))) return;
     this.#reportedStateFilters.add(filter);
     this.#ctx.log.warn(
-      { filter, script, member: missed.name },
+      { filter, script: this.#ctx.journal.nameScript(script), member: missed.name },
       "state handler gets none of its members, because -handler-pool does not select them; add a tag that the selector excludes to its filter",
     );
   }

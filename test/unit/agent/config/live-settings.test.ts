@@ -37,8 +37,15 @@ test.for<{ before: PartialSettings; after: PartialSettings; lines: string[] }>([
     lines: [
       "[INFO] agent: event handler removed handler=b.sh",
       "[INFO] agent: event handler removed handler=a.sh",
-      '[INFO] agent: event handler added handler="user=c d"',
+      '[INFO] agent: event handler added handler="user=c"',
     ],
+  },
+  {
+    before: { eventHandlers: ["user:a=curl https://hooks/secret1"] },
+    after: {
+      eventHandlers: ["user:a=curl https://hooks/secret1", "state:role=web=curl -H secret2"],
+    },
+    lines: ['[INFO] agent: event handler added handler="state:role=web=curl (state:role=web)"'],
   },
   {
     before: { eventHandlers: ["a.sh", "b.sh"] },

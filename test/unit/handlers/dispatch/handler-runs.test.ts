@@ -3,6 +3,7 @@ import { constants as osConstants } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { OperatorError } from "../../../../src/base/errors.js";
+import { getProgramName } from "../../../../src/base/text/shell-words.js";
 import { HandlerJournal } from "../../../../src/handlers/journal/handler-journal.js";
 import type { SerfEvent } from "../../../../src/serf/events.js";
 import { scheduleTimeout } from "../../../../src/system/timers.js";
@@ -95,7 +96,7 @@ describe("script completion", () => {
     const output = journal.redactScript("bad token hunter2-hunter2");
     expect(output).not.toContain("hunter2");
     const fields = JSON.stringify({ output, details: "gossipd handlers log -failed -output" });
-    expect(lines("ERR")).toEqual([`Error invoking script 'cat; exit 3': exit status 3 ${fields}`]);
+    expect(lines("ERR")).toEqual([`Error invoking script 'cat': exit status 3 ${fields}`]);
   });
 
   test.for([
@@ -116,7 +117,7 @@ describe("script completion", () => {
       hub.dispatch(userEvent("good"));
       await waitForRuns(2);
       expect(lines("ERR").map(omitFields)).toEqual([
-        `Error invoking script '${script}': ${failure}`,
+        `Error invoking script '${getProgramName(script)}': ${failure}`,
       ]);
       expect(readOutput("ok")).toBe("ok\n");
     },
@@ -202,7 +203,7 @@ describe("script completion", () => {
     await advance(10_000);
     await open();
     await waitForRuns(1);
-    expect(lines("WARN")).toEqual([`Script '${script}' slow, execution exceeding 1s`]);
+    expect(lines("WARN")).toEqual(["Script 'echo' slow, execution exceeding 1s"]);
   });
 });
 
@@ -254,7 +255,7 @@ describe("handler timeout", () => {
     await waitForRuns(1);
     expect(lines("ERR")).toEqual([
       expect.stringMatching(/^handler timed out; terminating it/),
-      `Error invoking script '${script}': ${failure}`,
+      `Error invoking script '${getProgramName(script)}': ${failure}`,
     ]);
     await Promise.all(pids.map(waitForExit));
     const { counts } = hub.journal.getStats({ script, kind: "event" });

@@ -40,7 +40,8 @@ describe("parseEventHandlerSpec", () => {
   });
 
   test.for([
-    { text: "FOO=1 x.sh", named: "Event 'FOO' invoking '1 x.sh'" },
+    { text: "FOO=1 x.sh", named: "Event 'FOO' invoking '1 ...'" },
+    { text: "curl https://hooks/a?token=secret", named: "Event 'curl ...' invoking '...'" },
     { text: "member-join,nope=x.sh", named: "Event 'nope' invoking 'x.sh'" },
     { text: "member-join, user=x.sh", named: "Event ' user' invoking 'x.sh'" },
     { text: "Member-Join=x.sh", named: "Event 'Member-Join' invoking 'x.sh'" },
