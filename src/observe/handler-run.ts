@@ -114,6 +114,9 @@ const handlerStatusSchema = json.component("HandlerState", "The status of one ha
    */
   times: json.object({ sumMillis: json.number, buckets: json.array(json.integer) }),
   lastRun: handlerRunSchema.nullable,
+  retriedRun: handlerRunSchema.optional.describe(
+    "The latest failed run whose retry has yet to succeed, if there is one. Runs for other events may have succeeded since.",
+  ),
   lastSuccessAt: json.dateTime.nullable,
   /** Null unless the handler receives both joins and departures. */
   seen: membershipDiff.nullable,

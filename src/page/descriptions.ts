@@ -275,9 +275,9 @@ function describeBalancerChange(
   method: keyof typeof applyMethodLabels,
 ): string {
   if (target === "handlers")
-    return method === "none"
-      ? "The handler pool is in sync"
-      : "The handler pool's scripts succeeded";
+    return method === "reload"
+      ? "The handler pool's scripts succeeded"
+      : "The handler pool is in sync";
   if (target === "command" && method === "reload")
     return `The reload command of balancer ${balancer} succeeded`;
   return `Balancer ${balancer} ${applyMethodLabels[method]}`;

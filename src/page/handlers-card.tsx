@@ -1,4 +1,5 @@
 import type { JSX } from "preact";
+import { findFailedRun } from "../observe/handler-failure.js";
 import type { HandlerStatus } from "../observe/handler-run.js";
 import { describeRunResult } from "./descriptions.js";
 import {
@@ -39,8 +40,8 @@ export function HandlersCard({ handlers }: { handlers: readonly HandlerStatus[] 
 }
 
 function HandlerRows({ handler }: { handler: HandlerStatus }): JSX.Element {
-  const { filters, lastRun, script, waiting } = handler;
-  const output = hasFailed(handler) && sanitizeOutput(lastRun?.output ?? "");
+  const { filters, script, waiting } = handler;
+  const output = sanitizeOutput(findFailedRun(handler)?.output ?? "");
   return (
     <tbody data-handler={script}>
       <tr class={hasFailed(handler) ? "attention" : ""}>
@@ -64,13 +65,15 @@ function HandlerRows({ handler }: { handler: HandlerStatus }): JSX.Element {
 }
 
 /** A run in progress comes first, because an earlier success says nothing about a script that hangs. */
-function RunStatus({ handler: { lastRun, running } }: { handler: HandlerStatus }): JSX.Element {
+function RunStatus({ handler }: { handler: HandlerStatus }): JSX.Element {
   const now = useAgentNow();
-  const run = running ?? lastRun;
+  const { lastRun, running } = handler;
+  const ended = findFailedRun(handler) ?? lastRun;
+  const run = running ?? ended;
   if (run === null) return <>no run yet</>;
   const age = now - Date.parse(run.startedAt);
   const status = running ? `running for ${formatCoarseDuration(age)}` : describeRunResult(run);
-  const previous = lastRun && `previous run: ${describeRunResult(lastRun)}`;
+  const previous = ended && `previous run: ${describeRunResult(ended)}`;
   const note = [run.event, running ? previous : formatTimeAgo(age)].filter(Boolean).join(", ");
   return (
     <>
@@ -79,6 +82,6 @@ function RunStatus({ handler: { lastRun, running } }: { handler: HandlerStatus }
   );
 }
 
-function hasFailed({ lastRun }: HandlerStatus): boolean {
-  return lastRun !== null && lastRun.result !== "ok";
+function hasFailed(handler: HandlerStatus): boolean {
+  return findFailedRun(handler) !== undefined;
 }

@@ -53,11 +53,12 @@ function getHandlerState(
 ): HandlerStatus {
   const { filters, coversAllMemberEvents, kind, retries, script } = configured;
   const { journal } = hub;
-  const { appliesPool, backoff, waiting } = hub.getQueueStatus(configured);
+  const { appliesPool, backoff, failedRunId, waiting } = hub.getQueueStatus(configured);
   const { counts, times } = journal.getStats(configured);
   const runs = journal.getHandlerRuns(configured);
   const running = runs.findLast(({ end }) => end === undefined);
   const last = runs.findLast(({ end }) => end !== undefined);
+  const retried = failedRunId === undefined ? undefined : journal.getRun(failedRunId);
   const success = journal.lastSuccess(configured);
   const isIdle = waiting === 0 && running === undefined && backoff === undefined;
   return {
@@ -76,6 +77,7 @@ function getHandlerState(
     counts: { ...counts },
     times: structuredClone(times),
     lastRun: last === undefined ? null : toHandlerRun(last),
+    ...(retried && { retriedRun: toHandlerRun(retried) }),
     lastSuccessAt: success === undefined ? null : formatIsoTime(success),
     seen: coversAllMemberEvents
       ? journal.getSeenMembers(script, isIdle ? members() : undefined)

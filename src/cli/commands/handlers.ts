@@ -4,10 +4,10 @@ import type { IntrospectionMethods } from "../../observe/introspection-methods.j
 import { createUnknownSubcommandError, UsageError } from "../argv.js";
 import type { CliCommand, ParsedArgs } from "../command.js";
 import {
-  didLastRunSucceed,
   formatHandlerLog,
   formatHandlerStates,
   formatRerunResult,
+  isHandlerHealthy,
 } from "../handlers/format.js";
 import { handlerTestCommand } from "../handlers/test-command.js";
 import { createResultPrinter, outputFormatFlag } from "../output.js";
@@ -103,7 +103,7 @@ export const handlersCommand: CliCommand = {
   name: "handlers",
   usage: "[options] | COMMAND [options]",
   description:
-    "Shows the status of each event handler, including its current activity, its last run, its failure counts and any membership changes that it has missed. The exit code is 1 if any handler's last run failed, and 0 otherwise.",
+    "Shows the status of each event handler, including its current activity, its last run, its failure counts and any membership changes that it has missed. The exit code is 1 if any handler's last run failed or an earlier one is still being retried, and 0 otherwise.",
   examples: { "Show the status of each handler": "handlers" },
   options: [outputFormatFlag, ...rpcFlags],
   subcommands: [
@@ -124,6 +124,6 @@ export const handlersCommand: CliCommand = {
       agent.ask("handlers", {}),
     );
     print(response, () => formatHandlerStates(response, Date.now()));
-    return response.handlers.every(didLastRunSucceed) ? 0 : 1;
+    return response.handlers.every(isHandlerHealthy) ? 0 : 1;
   },
 };
