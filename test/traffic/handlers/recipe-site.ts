@@ -24,11 +24,15 @@ export class RecipeSite {
     onTestFinished(() => this.recipe.stop());
   }
 
-  /** The balancer runs the executable `bin`, with the files of the same package. */
-  static async start(name: RecipeName, bin = gossipdBin): Promise<RecipeSite> {
+  /**
+   * The balancer runs the executable `bin`, with the files of the same package. `flags` follow those of
+   * the recipe.
+   */
+  static async start(name: RecipeName, bin = gossipdBin, flags: readonly string[] = []): Promise<RecipeSite> {
     const site = new RecipeSite(name, bin);
     await site.recipe.waitUntilStarted();
-    site.balancer = await site.#startAgent("lb", 1, site.recipe.agentOptions, bin);
+    const { args, env } = site.recipe.agentOptions;
+    site.balancer = await site.#startAgent("lb", 1, { args: [...args, ...flags], env }, bin);
     onTestFailed(() => printMeasurement(site.balancer.combinedOutput.slice(-8_000)));
     return site;
   }

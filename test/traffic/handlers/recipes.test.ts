@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import { gossipdBin } from "../../support/harness/agent-process.js";
 import { eventually } from "../../support/harness/waiting.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import { startLoad } from "../harness/start-load.js";
@@ -14,6 +15,17 @@ describe.skipIf(missingPrograms("haproxy", "nginx", "socat").length > 0)("the re
       await expectLosslessDeploys(site.recipe, (host) => site.addSupervisedServer(host));
     },
   );
+
+  test.for([
+    { notifier: "takes 8 s", command: "sleep 8" },
+    { notifier: "fails after 8 s", command: "sleep 8; exit 1" },
+    { notifier: "hangs", command: "while kill -0 $PPID; do sleep 1; done" },
+  ])("the README's script loses no request beside a notifier that $notifier", async ({ command }) => {
+    const site = await RecipeSite.start("README", gossipdBin, [`-event-handler=background:*=${command}`]);
+    await expectLosslessDeploys(site.recipe, (host) => site.addSupervisedServer(host));
+    expect(site.balancer.output).toContain("slow, execution exceeding");
+    expect(site.balancer.output).not.toMatch(/handler is slow|sync failed/);
+  });
 
   test.for(recipeNames)(
     "%s keeps serving after a dropped request, a busy server and a dead service",
