@@ -26,7 +26,8 @@ export class MessageQueue {
   readonly #all = new Set<MessageDelivery>();
   readonly #started = new Set<MessageDelivery>();
   #payloadBytes = 0;
-  #lastStartedLtime: LamportTime = 0;
+  /** The time of the newest message that an ordered handler, and that any handler, has started. */
+  readonly #lastStarted: Record<"ordered" | "any", LamportTime> = { ordered: 0, any: 0 };
 
   /** Whether a handler has yet to start its first attempt at a message. */
   get hasQueued(): boolean {
@@ -44,19 +45,22 @@ export class MessageQueue {
 
   /**
    * Lists the times of the messages that are newer than every message that a handler has started.
-   * Background handlers do not count. They run ahead of the others, whose messages would all be lost.
+   * Background handlers run ahead of the others, so they count only for messages that no other awaits.
    */
   listUnstartedLtimes(): readonly LamportTime[] {
-    return [...this.messages.values()]
-      .filter(({ pending }) => pending.some(({ handler }) => !handler.isBackground))
-      .map(({ pending }) => pending[0].event.ltime)
-      .filter((ltime) => ltime > this.#lastStartedLtime);
+    return [...this.messages.values()].flatMap(({ pending }) => {
+      const { ltime } = pending[0].event;
+      const rivals = pending.some(({ handler }) => isOrdered(handler)) ? "ordered" : "any";
+      return ltime > this.#lastStarted[rivals] ? ltime : [];
+    });
   }
 
   recordStart(delivery: MessageDelivery): void {
     this.#started.add(delivery);
-    if (delivery.handler.isBackground) return;
-    this.#lastStartedLtime = Math.max(this.#lastStartedLtime, delivery.event.ltime);
+    const { ltime } = delivery.event;
+    const last = this.#lastStarted;
+    last.any = Math.max(last.any, ltime);
+    if (isOrdered(delivery.handler)) last.ordered = Math.max(last.ordered, ltime);
   }
 
   add(handlers: readonly Handler[], event: UserEvent | QueryEvent, arrival: Arrival): void {

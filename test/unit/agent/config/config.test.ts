@@ -361,7 +361,7 @@ describe("config validation", () => {
   test.for<{ given: [string, string]; fault: string }>([
     {
       given: ["event-handler", "foo=1 x.sh"],
-      fault: "Invalid event script: Event 'foo' invoking '1 ...'",
+      fault: "Invalid event script: Event 'foo' invoking '...'",
     },
     {
       given: ["iface", "nonexistent0"],

@@ -296,6 +296,19 @@ describe("checkHandlerRuns", () => {
     expect(formatProblems(findings).split('"background:"').length - 1).toBe(example.remedies);
   });
 
+  test.for([
+    { filter: "member-leave", result: "fail" },
+    { filter: "background:member-leave", result: "warn" },
+  ])("a failed run of a handler for $filter is a $result", ({ filter, result }) => {
+    const failing = { ...withFailedRun({}), filters: [filter] };
+    expect(checkHandlerRuns(failing, now)).toMatchObject([{ result }]);
+  });
+
+  test("reports a failed run that is still being retried although the last run has succeeded", () => {
+    const retriedRun = { ...withFailedRun({}).lastRun, id: 7 };
+    expect(formatProblems(checkHandlerRuns({ ...state, retriedRun }, now))).toContain("run 7 (");
+  });
+
   test("warns about hanging runs, slow runs and missed membership changes", () => {
     const hangs = { ...state, running: { ...run, result: "running" as const, tookMillis: null } };
     expect(formatProblems(checkHandlerRuns(hangs, now))).toContain("has been running for 1m");

@@ -40,7 +40,8 @@ describe("parseEventHandlerSpec", () => {
   });
 
   test.for([
-    { text: "FOO=1 x.sh", named: "Event 'FOO' invoking '1 ...'" },
+    { text: "FOO=1 x.sh", named: "Event 'FOO' invoking '...'" },
+    { text: "member-faild=TOKEN=secret x.sh", named: "Event 'member-faild' invoking '...'" },
     { text: "curl https://hooks/a?token=secret", named: "Event 'curl ...' invoking '...'" },
     { text: "member-join,nope=x.sh", named: "Event 'nope' invoking 'x.sh'" },
     { text: "member-join, user=x.sh", named: "Event ' user' invoking 'x.sh'" },
@@ -82,6 +83,7 @@ describe("the background: prefix", () => {
   test.for([
     { text: "background:state=x", error: 'remove the "background:" prefix' },
     { text: "retry:background:state+json:role=web=x", error: 'remove the "background:" prefix' },
+    { text: "background:state=TOKEN=secret x", error: "'background:state=...'" },
     { text: "retry:state=x", error: 'remove the "retry:" prefix' },
     { text: "background:./notify.sh", error: "use background:FILTER=SCRIPT" },
     { text: "background:background:*=x", error: "Event 'background:*'" },
