@@ -28,7 +28,11 @@ export class RecipeSite {
    * The balancer runs the executable `bin`, with the files of the same package. `flags` follow those of
    * the recipe.
    */
-  static async start(name: RecipeName, bin = gossipdBin, flags: readonly string[] = []): Promise<RecipeSite> {
+  static async start(
+    name: RecipeName,
+    bin = gossipdBin,
+    flags: readonly string[] = [],
+  ): Promise<RecipeSite> {
     const site = new RecipeSite(name, bin);
     await site.recipe.waitUntilStarted();
     const { args, env } = site.recipe.agentOptions;

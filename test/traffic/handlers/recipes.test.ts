@@ -20,12 +20,17 @@ describe.skipIf(missingPrograms("haproxy", "nginx", "socat").length > 0)("the re
     { notifier: "takes 8 s", command: "sleep 8" },
     { notifier: "fails after 8 s", command: "sleep 8; exit 1" },
     { notifier: "hangs", command: "while kill -0 $PPID; do sleep 1; done" },
-  ])("the README's script loses no request beside a notifier that $notifier", async ({ command }) => {
-    const site = await RecipeSite.start("README", gossipdBin, [`-event-handler=background:*=${command}`]);
-    await expectLosslessDeploys(site.recipe, (host) => site.addSupervisedServer(host));
-    expect(site.balancer.output).toContain("slow, execution exceeding");
-    expect(site.balancer.output).not.toMatch(/handler is slow|sync failed/);
-  });
+  ])(
+    "the README's script loses no request beside a notifier that $notifier",
+    async ({ command }) => {
+      const site = await RecipeSite.start("README", gossipdBin, [
+        `-event-handler=background:*=${command}`,
+      ]);
+      await expectLosslessDeploys(site.recipe, (host) => site.addSupervisedServer(host));
+      expect(site.balancer.combinedOutput).toContain("slow, execution exceeding");
+      expect(site.balancer.combinedOutput).not.toMatch(/handler is slow|sync failed/);
+    },
+  );
 
   test.for(recipeNames)(
     "%s keeps serving after a dropped request, a busy server and a dead service",
