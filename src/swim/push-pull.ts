@@ -175,8 +175,7 @@ function mergeState(
   );
   const differed =
     counters.aliveClaims !== appliedBefore || remoteActiveCount !== members.activeCount;
-  // A joining node knows no members, so a difference does not mean that gossip missed any.
-  joinStormSync?.recordPushPull(differed && !remote.join);
+  joinStormSync?.recordPushPull(differed, remote.join);
   if (remote.userState.length === 0) return undefined;
   try {
     delegate.mergeRemoteState(now, remote.userState, remote.join, isLocalJoin);

@@ -1,5 +1,6 @@
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { SwimBaseContext } from "../base-context.js";
+import { getPacketBudgetBytes } from "../transport/packet-budget.js";
 
 /**
  * Number of joins between two push/pulls that must be exceeded for them to count as a join storm.
@@ -19,13 +20,24 @@ const initialDelay: Millis = seconds(1);
 const maxSyncAttempts = 5;
 
 /**
+ * What is known about the member list.
+ *
+ * - `incomplete`: a member has joined, or a push/pull has found differences.
+ * - `unconfirmed`: a push/pull has found none, but during a backlog of updates, so both nodes
+ *   may have been equally behind.
+ * - `complete`: no further push/pull is needed.
+ */
+type ListState = "incomplete" | "unconfirmed" | "complete";
+
+/**
  * Runs extra push/pulls after many members join at once. This is an extension of SWIM.
  *
  * Problem. Gossip can miss some joins in a burst. Serf relies on the periodic push/pull to repair
  * that, which takes 30 s, or minutes in a large cluster.
  *
  * Mechanism. We start a push/pull after about a second and repeat with exponential backoff until
- * one finds no differences. A cluster with few joins runs no extra push/pulls.
+ * one finds no differences after our backlog of updates is gone. A cluster with few joins runs no
+ * extra push/pulls.
  *
  * How it can go wrong. The extra push/pulls add TCP traffic while the cluster is already busy, so
  * they are limited to {@link maxSyncAttempts} per storm. Two nodes that missed the same join find
@@ -39,8 +51,7 @@ export class JoinStormSync {
   /** Number of members that joined since the last push/pull. */
   #joinCount = 0;
   #isActive = false;
-  /** Set by each join, and cleared by a push/pull that finds no differences. */
-  #needsSync = false;
+  #listState: ListState = "complete";
 
   /** `pushPull` starts a push/pull with a random member. */
   constructor(ctx: SwimBaseContext, pushPull: (now: Instant) => void) {
@@ -55,7 +66,7 @@ export class JoinStormSync {
   recordJoin(now: Instant): void {
     const threshold = Math.max(joinThreshold, joinThresholdRatio * this.#ctx.members.activeCount);
     this.#joinCount += 1;
-    this.#needsSync = true;
+    this.#listState = "incomplete";
     if (this.#isActive || this.#joinCount <= threshold) return;
     this.#isActive = true;
     this.#scheduleSync(now, 0);
@@ -65,20 +76,29 @@ export class JoinStormSync {
    * Called after each push/pull, whichever side initiated it. `stateDiffered` is true if either
    * side was missing something.
    */
-  recordPushPull(stateDiffered: boolean): void {
+  recordPushPull(stateDiffered: boolean, isJoin: boolean): void {
     this.#joinCount = 0;
-    this.#needsSync = stateDiffered;
+    // A joining node knows no members, so a difference does not mean that gossip missed any.
+    if (isJoin) this.#listState = "complete";
+    else if (stateDiffered) this.#listState = "incomplete";
+    else this.#listState = this.#hasBacklog ? "unconfirmed" : "complete";
   }
 
-  /** Schedules the next push/pull. `attempts` is the number already run during this storm. */
+  /** Gossip misses members mostly during a backlog, when each target gets only some of the updates. */
+  get #hasBacklog(): boolean {
+    const { config, queue } = this.#ctx;
+    return queue.bytes > getPacketBudgetBytes(config);
+  }
+
+  /** Schedules the next push/pull. `attempts` is the number that were due earlier in this storm. */
   #scheduleSync(now: Instant, attempts: number): void {
     const { random, sendTimers } = this.#ctx.host;
     // Add jitter, so that a node can skip its own push/pull if a peer starts one with it first.
     const delay = initialDelay * 2 ** attempts * (0.5 + random.next());
     sendTimers.at(now + delay, (time) => {
-      this.#isActive = this.#needsSync && attempts < maxSyncAttempts;
+      this.#isActive = this.#listState !== "complete" && attempts < maxSyncAttempts;
       if (!this.#isActive) return;
-      this.#pushPull(time);
+      if (this.#listState === "incomplete" || !this.#hasBacklog) this.#pushPull(time);
       this.#scheduleSync(time, attempts + 1);
     });
   }

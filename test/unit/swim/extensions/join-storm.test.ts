@@ -61,6 +61,18 @@ describe("after a join storm", () => {
     expect(countDials(bench)).toBe(before);
   });
 
+  test("postpones the extra push/pull until the backlog is gone if an incoming one reveals no differences before that", () => {
+    const bench = startConverged(8);
+    const before = countDials(bench);
+    addMembers(bench, 20, 100);
+    receivePushPull(bench);
+    bench.run(1_500);
+    expect(bench.swim.queuedBroadcasts).toBeGreaterThan(0);
+    expect(countDials(bench)).toBe(before);
+    bench.run(100_000);
+    expect(countDials(bench)).toBeGreaterThan(before);
+  });
+
   test("still runs the extra push/pull if an incoming one reveals new members", () => {
     const bench = startConverged(8);
     const before = countDials(bench);
