@@ -45,10 +45,12 @@ const ticksPerCycle = 3;
  * Mechanism. We send the first transmissions as soon as the current input has been handled. The
  * retransmit limit is unchanged, except at the origin (see `countEagerTransmits`), and a token
  * bucket keeps the packet rate within what the ticks alone could send. Under load, broadcasts wait
- * for the tick and are batched.
+ * for the tick and are batched. Queries and user events do not wait behind a backlog of membership
+ * updates either (see `PacketSender.gossip`).
  *
  * How it can go wrong. Eager packets batch fewer broadcasts, and a forwarded broadcast uses up its
- * transmissions sooner, so a short burst of packet loss affects more of them.
+ * transmissions sooner, so a short burst of packet loss affects more of them. During such a
+ * backlog, a node that has events to send can double its packet rate.
  *
  * `GossipExtensions.eagerGossip` disables the extension.
  */
