@@ -4,7 +4,7 @@ import { createServer as createHttpServer } from "node:http";
 import { connect, createServer, type Server } from "node:net";
 import { openPacket } from "../../src/wire/envelope.js";
 import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
-import { encodeSerfMessage, encodeTags } from "../../src/wire/serf-codec.js";
+import { decodeSerfMessage, encodeSerfMessage, encodeTags } from "../../src/wire/serf-codec.js";
 import {
   encodeStreamMessage,
   StreamReader,
@@ -30,6 +30,8 @@ const sealing: StreamSealOptions = {
  * agent keeps the members alive.
  */
 export class FakeMembers {
+  /** Called for every copy of a user event that a member receives. */
+  onUserEvent: () => void = () => {};
   readonly #ips: readonly string[];
   readonly #size: number;
   readonly #udpSockets: Socket[] = [];
@@ -47,6 +49,8 @@ export class FakeMembers {
         if (this.#silentIps.has(ip)) return;
         const frame = openPacket(packet, { keyring: undefined });
         for (const message of decodePacket(frame).messages) {
+          if (message.kind === "user" && decodeSerfMessage(message.payload).kind === "user-event")
+            this.onUserEvent();
           if (message.kind !== "ping") continue;
           const ack = encodePacketMessage({ kind: "ack", seq: message.seq, payload: undefined });
           udp.send(ack, port, address);

@@ -57,6 +57,11 @@ export const metrics = {
     unit: "%",
     target: noMoreThanSerf,
   },
+  newcomerEvent: {
+    title: "New member's event until the first member",
+    unit: "ms",
+    target: noMoreThanSerf,
+  },
   queryLast: {
     title: "Query until the last ack",
     unit: "ms",

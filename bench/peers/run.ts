@@ -18,6 +18,7 @@ import { idleScenario } from "./scenarios/idle.js";
 import { killScenario } from "./scenarios/kill.js";
 import { leaveScenario } from "./scenarios/leave.js";
 import { membersScenario } from "./scenarios/members.js";
+import { newcomerScenario } from "./scenarios/newcomer.js";
 import { queryScenario } from "./scenarios/query.js";
 import { stallScenario } from "./scenarios/stall.js";
 import { cliScenario, startScenario } from "./scenarios/start.js";
@@ -29,6 +30,7 @@ const singleAgentScenarios: readonly SingleAgentScenario[] = [
   aloneScenario,
   handlerScenario,
   membersScenario,
+  newcomerScenario,
 ];
 
 /**
