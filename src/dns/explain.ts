@@ -1,6 +1,6 @@
 import { formatIp } from "../base/cluster/address.js";
 import type { Resolution, ResolvedPlace } from "../observe/resolution.js";
-import { type DnsMembershipSnapshot, DnsNameIndex, type DnsNamingConfig } from "./name-index.js";
+import type { DnsNameIndex } from "./name-index.js";
 import { escapeBackslashes } from "./names.js";
 import type { DnsTarget } from "./targets.js";
 
@@ -9,11 +9,10 @@ import type { DnsTarget } from "./targets.js";
  * excluded. The cluster domain may be omitted from `name`.
  */
 export function explainDnsResolution(
-  naming: DnsNamingConfig,
-  view: DnsMembershipSnapshot,
+  index: DnsNameIndex,
   name: string,
 ): Omit<Resolution, "servers"> {
-  const index = new DnsNameIndex(naming, view);
+  const { naming } = index;
   const bare = name.replace(/\.$/, "") || naming.domain;
   const isQualified = index.find(bare).kind !== "foreign";
   const fqdn = isQualified ? bare : `${bare}.${naming.domain}`;
@@ -32,7 +31,7 @@ export function explainDnsResolution(
     result: targetsInOrder.length === 0 ? "empty" : "found",
     places: targetsInOrder.map(toResolvedPlace),
     some: maxTargets ?? null,
-    members: index.evaluate(members).map((member) => ({
+    members: members.map((member) => ({
       name: member.name,
       place: member.target ? toResolvedPlace(member.target) : null,
       reason: member.reason,

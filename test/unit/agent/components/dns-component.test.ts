@@ -57,6 +57,20 @@ test("keeps a member that fails while the agent is isolated in DNS answers until
   expect(await resolve("A web.gossipd")).toEqual(["10.0.0.1"]);
 });
 
+test("explains a name from the same index until the members or the settings change", async () => {
+  const { cluster, dns, settings } = await startDns({ dnsAddr: [] });
+  const explain = async (current: Settings) => {
+    const { name, members } = await dns.resolve("web", current);
+    return [name, ...members.map((it) => it.name)];
+  };
+  expect(await explain(settings)).toEqual(["web.gossipd", "web1", "web2"]);
+  cluster.members = [local];
+  expect(await explain(settings)).toEqual(["web.gossipd", "web1", "web2"]);
+  dns.onMembersChanged();
+  expect(await explain(settings)).toEqual(["web.gossipd", "web1"]);
+  expect(await explain({ ...settings, dnsDomain: "example" })).toEqual(["web.example", "web1"]);
+});
+
 test("delays the answer to a DNS query until the agent has joined", async () => {
   const web = await startEmbeddedAgent({ tags: { role: "web" } });
   const address = `${freshIp()}:10053`;
