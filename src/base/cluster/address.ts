@@ -121,8 +121,20 @@ export function normalizeIp(text: string): string | undefined {
 /** Four decimal octets. Leading zeros are rejected, so each address has only one spelling. */
 const ipv4Pattern = /^(?:(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)(?:\.(?!$)|$)){4}$/;
 
+const dotCode = ".".charCodeAt(0);
+const zeroCode = "0".charCodeAt(0);
+
+/** A snapshot or a member list has thousands of addresses, and `split` is several times slower. */
 function parseIpv4(text: string): Bytes | undefined {
-  return ipv4Pattern.test(text) ? Uint8Array.from(text.split("."), Number) : undefined;
+  if (!ipv4Pattern.test(text)) return undefined;
+  const ip = new Uint8Array(4);
+  let octet = 0;
+  for (let index = 0; index < text.length; index += 1) {
+    const code = text.charCodeAt(index);
+    if (code === dotCode) octet += 1;
+    else ip[octet] = 10 * (ip[octet] as number) + code - zeroCode;
+  }
+  return ip;
 }
 
 function parseIpv6(text: string): Bytes | undefined {

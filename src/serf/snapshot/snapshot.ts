@@ -52,11 +52,15 @@ export function formatSnapshotRecord(record: SnapshotRecord): string | undefined
  * and undefined if the line is not recognized.
  */
 export function parseSnapshotRecord(line: string): SnapshotRecord | "nothing" | undefined {
-  if (line.startsWith("#") || line.startsWith("coordinate: ")) return "nothing";
+  if (line.startsWith("#")) return "nothing";
   if (line === "leave") return { kind: "leave" };
-  const [, label, rest = ""] = /^([a-z-]+): (.*)$/s.exec(line) ?? [];
+  const labelEnd = line.indexOf(": ");
+  if (labelEnd < 0) return undefined;
+  const label = line.slice(0, labelEnd);
+  const rest = line.slice(labelEnd + ": ".length);
   if (label === "alive") return parseAlive(rest);
   if (label === "not-alive") return { kind: "not-alive", name: rest };
+  if (label === "coordinate") return "nothing";
   const kind = clockKinds.find((clock) => clock === label);
   const ltime = /^\d+$/.test(rest) ? Number(rest) : Number.NaN;
   return kind !== undefined && Number.isSafeInteger(ltime) ? { kind, ltime } : undefined;
@@ -117,7 +121,8 @@ export class SnapshotAccumulator implements SnapshotState {
    * names in the applied records.
    */
   readonly alive = new Map<string, Address>();
-  readonly joinedAfterEventClock = new Set<string>();
+  /** Replaced at every event clock, which is much faster than clearing a long-lived set. */
+  joinedAfterEventClock = new Set<string>();
   readonly #rejoinAfterLeave: boolean;
   clock: LamportTime = 0;
   eventClock: LamportTime = 0;
@@ -148,7 +153,7 @@ export class SnapshotAccumulator implements SnapshotState {
       const highest = getHighestEventClock(this);
       this.rewoundFrom = record.ltime < highest ? highest : undefined;
       this.eventClock = record.ltime;
-      this.joinedAfterEventClock.clear();
+      this.joinedAfterEventClock = new Set();
     } else if (record.kind !== "leave") {
       this[clockFields[record.kind]] = record.ltime;
     } else if (!this.#rejoinAfterLeave) {
