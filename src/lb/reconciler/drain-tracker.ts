@@ -20,8 +20,8 @@ export interface ServerIdentity extends Pick<LiveServer, "pool" | "ip" | "port">
 /** What the proxy serves, and what the file and the changes in progress can still do to it. */
 export interface ProxySnapshot {
   readonly servers: readonly LiveServer[];
-  /** The further servers that the file or a change in progress puts in rotation. */
-  readonly upcoming: readonly ServerIdentity[];
+  /** Returns the further servers that the file or a change in progress puts in rotation. */
+  listUpcoming(): readonly ServerIdentity[];
   /**
    * `isFileStuck` is set while the file cannot be updated. A change that the proxy has already taken
    * then counts as complete, because a broken file must not block a deploy.
@@ -206,11 +206,14 @@ export class DrainTracker {
     const written = this.#replaced.map(({ servers }) => servers);
     if (this.#written !== undefined) written.push(this.#written);
     const sharing = this.#sharing;
-    const loaded = indexLoaded(this.#servers);
-    const upcoming = [...additions, ...written].flatMap((set) => subtract(set, loaded));
+    const servers = this.#servers;
     return {
-      servers: this.#servers,
-      upcoming: Array.from(new Set(upcoming), parseKey),
+      servers,
+      listUpcoming: () => {
+        const loaded = indexLoaded(servers);
+        const upcoming = [...additions, ...written].flatMap((set) => subtract(set, loaded));
+        return Array.from(new Set(upcoming), parseKey);
+      },
       mayBeAdded: (server, isFileStuck) => {
         const key = getKey(server);
         const adds = (set: ServerSet): boolean => set.has(key);
@@ -262,7 +265,7 @@ function subtract(servers: ServerSet, excluded: ServerSet): readonly string[] {
 
 /** Returns those of `servers` that belong to a member. */
 function indexOwned(servers: readonly LiveServer[]): ServerSet {
-  return new Set(servers.filter(({ node }) => node !== undefined).map(getKey));
+  return new Set(servers.filter(({ node }) => node !== undefined).map(getLiveKey));
 }
 
 /** Returns the addresses of `servers` that are in `known` or that pass the check beside another. */
@@ -283,6 +286,8 @@ function findSharingAddresses(
 function getKey(server: Pick<LiveServer, keyof ServerIdentity>): string {
   return `${server.pool} ${getServerKey(server)}`;
 }
+
+const getLiveKey = weakMemoize<LiveServer, string>(getKey);
 
 function parseKey(key: string): ServerIdentity {
   const [pool = "", node = "", ip = "", port] = key.split(" ");

@@ -1,10 +1,12 @@
+import { getServerKey } from "../../base/cluster/pool-handlers.js";
+import { diffByIdentity, indexBy } from "../../base/collections.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { LbConfig } from "../config/config.js";
 import type { DrainRequest, LoadBalancerDeps } from "../host.js";
 import {
   type DesiredState,
   hasStricterAdminState,
-  indexPoolServers,
+  listPoolServers,
 } from "../model/desired-state.js";
 import type { AuditLog } from "../report/audit-log.js";
 import type { NextBalancerAction } from "../report/status.js";
@@ -344,10 +346,11 @@ function diffServers(before: DesiredState, after: DesiredState) {
   let servers = 0;
   let hasRemovals = false;
   for (const pool of after.pools) {
-    const old = indexPoolServers(before, pool.name);
+    const replaced = diffByIdentity(listPoolServers(before, pool.name), pool.servers);
+    const old = indexBy(replaced.removed, getServerKey);
     let removed = old.size;
-    for (const [key, server] of indexPoolServers(after, pool.name)) {
-      const previous = old.get(key);
+    for (const server of replaced.added) {
+      const previous = old.get(getServerKey(server));
       if (previous !== undefined) removed -= 1;
       if (previous?.weight !== server.weight || previous.admission !== server.admission)
         servers += 1;

@@ -1,5 +1,5 @@
 import { getServerKey } from "../../../base/cluster/pool-handlers.js";
-import { groupBy, indexBy } from "../../../base/collections.js";
+import { diffByIdentity, groupBy, indexBy } from "../../../base/collections.js";
 import type { DesiredPool, DesiredServer, DesiredState } from "../../model/desired-state.js";
 import type { LiveServer } from "../../model/live-state.js";
 import { isActive } from "../../model/verdict.js";
@@ -64,9 +64,12 @@ export class ServerChangeTimes {
     const before = this.#pools.get(name);
     const servers = before?.servers ?? new Map<string, ServerState>();
     const wanted = pool?.servers ?? [];
+    const diffs = [
+      diffByIdentity(before?.desired?.servers ?? [], wanted),
+      diffByIdentity(before?.slots ?? [], slots),
+    ];
     const replaced = [
-      ...listReplaced(before?.desired?.servers ?? [], wanted),
-      ...listReplaced(before?.slots ?? [], slots),
+      ...diffs.flatMap(({ added, removed }) => [...removed, ...added]),
       ...(pool?.isUnverified === before?.desired?.isUnverified ? [] : wanted),
     ];
     const nodes = new Set(replaced.map(({ node }) => node));
@@ -93,17 +96,6 @@ export class ServerChangeTimes {
     if (servers.size > 0) this.#pools.set(name, { desired: pool, slots, servers });
     else this.#pools.delete(name);
   }
-}
-
-/** Returns the objects that are in only one of two lists. Servers are immutable, so no other has changed. */
-function listReplaced<Server>(
-  before: readonly Server[],
-  after: readonly Server[],
-): readonly Server[] {
-  if (before === after) return [];
-  const removed = new Set(before);
-  const added = after.filter((server) => !removed.delete(server));
-  return [...removed, ...added];
 }
 
 function isSameDesiredState(a: DesiredServer | undefined, b: DesiredServer | undefined): boolean {
