@@ -402,7 +402,7 @@ export const lbTopLevelConfigSchema = {
     "Interval between periodic full syncs.",
   ),
   watchInterval: keyWithDefault(durationDecoder(100), seconds(1)).describe(
-    "Interval between checks for proxy restarts and server drift. If there are more than 100 servers and all are ready, drift is checked less often (for example, every 10s with 1,000 servers).",
+    "Interval between checks for proxy restarts and server drift. If there are more than 100 servers, a pool whose servers are all ready may be checked for drift less often (for example, every 10s with 1,000 servers).",
   ),
   settleTime: keyWithDefault(durationDecoder(0, minutes(10)), seconds(1)).describe(
     "How long membership must be stable after start-up before the balancer writes its first change.",

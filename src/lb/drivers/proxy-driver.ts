@@ -62,9 +62,10 @@ export interface CloseResult {
 export interface ProxyDriver {
   /**
    * Returns the proxy's live state. An unreachable proxy is reported in the result and never
-   * throws. If `only` is "process", the servers may be omitted.
+   * throws. If `only` is "process", the servers may be omitted. The `settled` pools may be
+   * skipped; see {@link ProxyObservation.skippedPools}.
    */
-  observe(only?: "process"): Promise<ProxyObservation>;
+  observe(only?: "process", settled?: ReadonlySet<string>): Promise<ProxyObservation>;
 
   /**
    * Returns the transport that the proxy uses for a pool, based on the latest observation. Plain

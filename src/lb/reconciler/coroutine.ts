@@ -8,8 +8,8 @@ import type { HealthCheckTarget } from "../policy/decision.js";
  * with an OperatorError, except `observe` and `probe`, which report failure in their result.
  */
 export interface BalancerTasks {
-  /** Returns the proxy's live state. */
-  observe(only?: "process"): ProxyObservation;
+  /** Returns the proxy's live state; see {@link ProxyDriver.observe}. */
+  observe(only?: "process", settled?: ReadonlySet<string>): ProxyObservation;
   perform(steps: readonly RuntimeStep[]): void;
   /** Closes the connections to a server; see {@link ProxyDriver.closeConnections}. */
   close(server: LiveServer): CloseResult;

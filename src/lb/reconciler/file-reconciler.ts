@@ -16,6 +16,7 @@ import { type Coroutine, runBalancerTask } from "./coroutine.js";
 import { ManagedConfigFile } from "./managed-file.js";
 import { ProxyObserver } from "./proxy-observer.js";
 import {
+  operatorCause,
   periodicCause,
   type ReconcileRecorder,
   type ReconcileResult,
@@ -142,6 +143,8 @@ export class FileReconciler implements Reconciler {
     if (this.#ctx.state.isIn("failed") && this.isRemovalPending) this.file.validator.forgetAll();
     this.#ctx.state.dispatch("start");
     this.observer.drainTracker.setPlanned(desired);
+    const checksAllPools = run.cause === periodicCause || run.cause === operatorCause;
+    if (checksAllPools) this.#updater.settledPools.clear();
     try {
       return yield* this.#transact(run, desired, desired.pools.length);
     } catch (error) {
@@ -183,7 +186,9 @@ export class FileReconciler implements Reconciler {
     const { file } = this;
     const before = file.text;
     yield* file.read();
-    const routing = file.text !== before && file.isForeign ? file.readRouting() : undefined;
+    if (file.text === before) return;
+    this.#updater.settledPools.clear();
+    const routing = file.isForeign ? file.readRouting() : undefined;
     if (routing !== undefined) this.observer.drainTracker.recordExternalWrite(routing.servers);
   }
 
@@ -210,7 +215,8 @@ export class FileReconciler implements Reconciler {
       return { kind: "frozen" };
     }
     yield* this.#reloader.finishRollback(requested);
-    const observed = yield* observer.observe();
+    const settled = this.#updater.settledPools.retainUnchanged(file.effectiveDesired(requested));
+    const observed = yield* observer.observe(settled);
     yield* this.#readFile();
     const desired = file.effectiveDesired(requested);
     const drift = yield* this.#findDrift(observed);
@@ -252,6 +258,7 @@ export class FileReconciler implements Reconciler {
     const planned = file.effectiveDesired(requested);
     yield* file.write(run, rendered, text);
     observer.drainTracker.recordWrite(rendered);
+    this.#updater.settledPools.retainUnchanged(rendered);
     const attemptedPlans: string[] = [];
     while (attemptedPlans.length < maxIterations) {
       if (this.#ctx.state.isObsolete) return this.#postponeConfirmation("a newer config file");
@@ -261,6 +268,9 @@ export class FileReconciler implements Reconciler {
       if (plan.steps.length === 0 && plan.reload === undefined) {
         if (observed.awaiting !== undefined) return this.#postponeConfirmation(observed.awaiting);
         observer.drainTracker.confirm();
+        // A change of the template can affect the lines of any pool.
+        if (goal === planned && this.#ctx.config.template === undefined)
+          this.#updater.settledPools.recordConfirmation(planned, observed, plan);
         yield* file.confirm(observed.process, state);
         return this.#confirm(run, plan, goal === planned && !file.isolator.isSearching);
       }
@@ -372,7 +382,8 @@ export class FileReconciler implements Reconciler {
     const first = steps[0]?.description ?? reload;
     if (first !== undefined) return `live state differs from desired state: ${first}`;
     // An eviction may have recorded a different observation since this one was made.
-    if (this.observer.isLatest(observed)) this.#lastNoOpInputs = inputs;
+    const isCurrent = this.observer.isLatest(observed) && observed.skippedPools === undefined;
+    if (isCurrent) this.#lastNoOpInputs = inputs;
     return undefined;
   }
 }

@@ -19,6 +19,7 @@ export class ProxyObserver {
   observed: ProxyObservation | undefined;
   readonly drainTracker: DrainTracker;
   readonly #ctx: BalancerContext;
+  /** When all pools were last read. */
   #observedAt: Instant = 0;
 
   constructor(ctx: BalancerContext) {
@@ -40,17 +41,33 @@ export class ProxyObserver {
   }
 
   #needsFullObservation(): boolean {
-    const servers = this.observed?.servers ?? [];
-    if (servers.length <= serversPerSecond || this.drainTracker.hasUnobservedChanges) return true;
+    if (this.isFullObservationDue || this.drainTracker.hasUnobservedChanges) return true;
     // Fetch the server list while any server is not ready, because a draining member may query its
     // drain state and must not get a stale response.
-    if (servers.some(({ node, state }) => node !== undefined && state !== "ready")) return true;
-    return this.#ctx.host.now() >= this.#observedAt + seconds(servers.length / serversPerSecond);
+    const servers = this.observed?.servers ?? [];
+    return servers.some(({ node, state }) => node !== undefined && state !== "ready");
   }
 
-  *observe(): Coroutine<ProxyObservation> {
+  /** Whether it is time to read all pools again. */
+  get isFullObservationDue(): boolean {
+    const interval = seconds(this.#serverCount / serversPerSecond);
+    return this.#isSmall || this.#ctx.host.now() >= this.#observedAt + interval;
+  }
+
+  /** The driver may skip the `settled` pools. */
+  *observe(settled?: ReadonlySet<string>): Coroutine<ProxyObservation> {
     const seq = this.drainTracker.startObservation();
-    return this.#recordObservation(seq, yield* runBalancerTask("observe"));
+    const skippable = this.#isSmall ? undefined : settled;
+    return this.#recordObservation(seq, yield* runBalancerTask("observe", undefined, skippable));
+  }
+
+  /** A small proxy is always read in full. */
+  get #isSmall(): boolean {
+    return this.#serverCount <= serversPerSecond;
+  }
+
+  get #serverCount(): number {
+    return this.observed?.servers.length ?? 0;
   }
 
   /** Returns true if `observation` shows the same live state as the most recent one. */
@@ -59,7 +76,7 @@ export class ProxyObserver {
   }
 
   #recordObservation(seq: number, observation: ProxyObservation): ProxyObservation {
-    this.#observedAt = this.#ctx.host.now();
+    if (observation.skippedPools === undefined) this.#observedAt = this.#ctx.host.now();
     this.#ctx.deadlines.expireWarnings(observation);
     if (this.observed === undefined || !this.isLatest(observation)) this.observed = observation;
     // An unchanged list keeps its identity, which saves the tracker from comparing it again.

@@ -14,6 +14,9 @@ import type { ReloadDelay, ReloadThrottle } from "./reload-throttle.js";
 /** The cause of a reconciliation that starts because the sync interval has passed. */
 export const periodicCause = "periodic sync";
 
+/** The cause of a decision or a reconciliation that a command has requested. */
+export const operatorCause = "operator command";
+
 /** State and dependencies that the reconciliation components of one balancer share. */
 export interface BalancerContext {
   readonly config: BalancerConfig;

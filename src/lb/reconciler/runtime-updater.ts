@@ -13,6 +13,7 @@ import { type Coroutine, Mutex, runBalancerTask } from "./coroutine.js";
 import type { ManagedConfigFile } from "./managed-file.js";
 import type { ProxyObserver } from "./proxy-observer.js";
 import type { ReconcileRecorder, ReconcilerContext } from "./reconcile-run.js";
+import { SettledPools } from "./settled-pools.js";
 
 /** The result of one observe, plan and apply cycle. */
 export interface RuntimeUpdateResult {
@@ -29,6 +30,7 @@ export interface RuntimeUpdateResult {
  * changes.
  */
 export class RuntimeUpdater {
+  readonly settledPools = new SettledPools();
   readonly #observer: ProxyObserver;
   readonly #closer: ConnectionCloser;
   readonly #ctx: ReconcilerContext;
@@ -112,7 +114,7 @@ export class RuntimeUpdater {
    * overdue drains are ended.
    */
   *#stepLocked(run?: ReconcileRecorder, planned?: DesiredState): Coroutine<RuntimeUpdateResult> {
-    const observed = yield* this.#observer.observe();
+    const observed = yield* this.#observeUnsettled();
     if (observed.error !== undefined) throw new OperatorError(observed.error);
     const text = this.#file.text;
     if (text === undefined) throw new OperatorError("the config file is missing");
@@ -135,6 +137,18 @@ export class RuntimeUpdater {
     return { goal, observed, plan: { ...plan, recheckAfter: config.governor.quiet } };
   }
 
+  /** Observes at least the pools that the latest desired state may need a step in. */
+  *#observeUnsettled(): Coroutine<ProxyObservation> {
+    // Continuous changes postpone the drift checks, so the updates make up for them.
+    if (this.#observer.isFullObservationDue) return yield* this.#observer.observe();
+    const listSettled = (): ReadonlySet<string> =>
+      this.settledPools.retainUnchanged(this.#file.effectiveDesired());
+    const observed = yield* this.#observer.observe(listSettled());
+    // A skipped pool may have changed during the observation.
+    const isComplete = observed.skippedPools?.isSubsetOf(listSettled()) ?? true;
+    return isComplete ? observed : yield* this.#observer.observe();
+  }
+
   /**
    * Returns undefined if no unwanted server still receives new requests. Otherwise returns the time
    * by which a drain deadline needs the removal, which is infinite if there is no such deadline.
@@ -152,7 +166,9 @@ export class RuntimeUpdater {
   }
 
   plan(desired: DesiredState, text: string, observed: ProxyObservation): ProxyPlan {
-    return this.#ctx.proxy.plan(this.#ctx.host.now(), desired, text, observed);
+    const plan = this.#ctx.proxy.plan(this.#ctx.host.now(), desired, text, observed);
+    this.settledPools.recordPlan(plan);
+    return plan;
   }
 
   /** Reloads the proxy with `text`, after which any process is expected. */

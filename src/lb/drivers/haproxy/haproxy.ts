@@ -146,11 +146,11 @@ export class HaproxyDriver implements ProxyDriver {
     });
   }
 
-  async observe(only?: "process"): Promise<ProxyObservation> {
+  async observe(only?: "process", settled?: ReadonlySet<string>): Promise<ProxyObservation> {
     try {
       const config = await this.#readConfig();
       const layouts = only === "process" ? [] : [...this.#layouts, ...this.#retiredLayouts];
-      const { version, ...observed } = await this.#running.observe(config, layouts);
+      const { version, ...observed } = await this.#running.observe(config, layouts, settled);
       const { process } = observed;
       this.#process = process;
       this.#failing.update(observed.servers);

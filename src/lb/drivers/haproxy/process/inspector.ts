@@ -18,7 +18,8 @@ import {
   type HaproxyObservation,
   type HaproxyServer,
 } from "../runtime/live-server.js";
-import { type HaproxyPoolLayout, observeHaproxy } from "../runtime/observe.js";
+import type { HaproxyPoolLayout } from "../runtime/observe.js";
+import { PoolReader } from "../runtime/pool-reader.js";
 import { getShowInfoField, parseHaproxyProcessId } from "../runtime/responses.js";
 import { ServerOwners } from "../runtime/server-owners.js";
 import type { HaproxyMasterState } from "../runtime/sockets.js";
@@ -54,6 +55,7 @@ export class HaproxyInspector {
   readonly oldWorkers: HaproxyOldWorkers;
   readonly owners = new ServerOwners();
   readonly #deps: InspectorDeps;
+  readonly #reader = new PoolReader();
   readonly #agents = new AgentCheckTracker();
   readonly #stickTables = new StickTableMonitor();
   readonly #reloadSigns: ReloadSignTimer;
@@ -78,13 +80,16 @@ export class HaproxyInspector {
     return this.#masterState?.failed ?? 0;
   }
 
-  /** Returns the live state. Throws OperatorError if HAProxy is unreachable. */
+  /** Returns the live state, and may skip the `settled` pools. Throws OperatorError if HAProxy is unreachable. */
   async observe(
     config: ParsedHaproxyConfig | undefined,
     pools: readonly HaproxyPoolLayout[],
+    settled?: ReadonlySet<string>,
   ): Promise<HaproxyObservation> {
     const masterQuery = this.#queryMaster();
-    const observation = await this.#observeWorker(config, pools).finally(() => masterQuery);
+    const observation = await this.#observeWorker(config, pools, settled).finally(
+      () => masterQuery,
+    );
     const { process } = observation;
     const pid = Number.parseInt(process, 10);
     if (process !== this.#lastProcess) await this.#deps.launchWatcher.noteServingProcess(pid);
@@ -145,10 +150,11 @@ export class HaproxyInspector {
   async #observeWorker(
     config: ParsedHaproxyConfig | undefined,
     pools: readonly HaproxyPoolLayout[],
+    settled?: ReadonlySet<string>,
   ): Promise<HaproxyObservation> {
     const { endpoints } = this.#deps;
     const socket = endpoints.querySocket(config);
-    if (socket !== undefined) return await observeHaproxy(socket, pools);
+    if (socket !== undefined) return await this.#reader.read(socket, pools, settled);
     const [worker] = await listWorkers(await endpoints.findMasterPid(config));
     if (worker === undefined) throw endpoints.createNoSocketError(config);
     const process = `${readInnerPid(worker.pid)}@`;

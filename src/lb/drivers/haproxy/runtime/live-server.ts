@@ -47,7 +47,6 @@ export interface HaproxyObservation extends ProxyObservation {
 
 /** A runtime step, with the details that only the HAProxy driver uses. */
 export interface HaproxyStep extends RuntimeStep {
-  readonly pool?: string;
   /** Whether the step may have to be repeated although HAProxy has applied it. */
   readonly isRepeatable?: boolean;
   /** The former primary that the step removes, whose connections in old workers must close too. */

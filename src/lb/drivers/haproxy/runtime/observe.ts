@@ -32,6 +32,14 @@ export async function observeHaproxy(
   socket: Pick<RuntimeSocket, "send">,
   pools: readonly HaproxyPoolLayout[],
 ): Promise<HaproxyObservation> {
+  return completeObservation(await readPools(socket, pools), pools);
+}
+
+/** Like {@link observeHaproxy}, but leaves each pool's servers in the order in which HAProxy lists them. */
+export async function readPools(
+  socket: Pick<RuntimeSocket, "send">,
+  pools: readonly HaproxyPoolLayout[],
+): Promise<HaproxyObservation> {
   const names = [...new Set(pools.map(({ backend }) => backend))];
   const [info = "", ...states] = await socket.send([
     "show info",
@@ -63,18 +71,18 @@ export async function observeHaproxy(
         return { pool, node, ...server, ...load, ...(isStatic && { isStatic }) };
       });
   });
-  const hashLayout = computeHashLayout(pools, servers);
-  servers.sort(compareByPoolAndName);
   const version = getShowInfoField(info, "Version");
-  return {
-    error: undefined,
-    process,
-    version,
-    servers,
-    oldWorkers: 0,
-    missingBackends,
-    ...(hashLayout && { hashLayout }),
-  };
+  return { error: undefined, process, version, servers, oldWorkers: 0, missingBackends };
+}
+
+/** Sorts the servers of a result of {@link readPools}, and adds what depends on their order. */
+export function completeObservation(
+  read: HaproxyObservation,
+  pools: readonly HaproxyPoolLayout[],
+): HaproxyObservation {
+  const hashLayout = computeHashLayout(pools, read.servers);
+  const servers = read.servers.toSorted(compareByPoolAndName);
+  return { ...read, servers, ...(hashLayout && { hashLayout }) };
 }
 
 /** `servers` must be in the order in which HAProxy lists them. */

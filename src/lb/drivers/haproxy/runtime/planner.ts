@@ -27,9 +27,11 @@ export class HaproxyPlanner {
   #drains: DrainStartTimes = new Map();
   #oldWorkerWaitStart: Instant | undefined;
 
-  plan(now: Instant, pools: readonly PoolPlanInput[], observed: HaproxyObservation): ProxyPlan {
-    const { servers } = observed;
-    const current = listManagedServers(servers, pools);
+  plan(now: Instant, allPools: readonly PoolPlanInput[], observed: HaproxyObservation): ProxyPlan {
+    const { servers, skippedPools } = observed;
+    const wasRead = ({ pool }: { readonly pool: string }): boolean => !skippedPools?.has(pool);
+    const pools = allPools.filter(wasRead);
+    const current = listManagedServers(servers.filter(wasRead), pools);
     const runtimePools = pools.filter(({ mode }) => mode !== "named");
     const reloadPools = pools.filter(({ mode }) => mode === "named");
     // The runtime API cannot create a backend, so commands for a missing one would only be refused.
