@@ -235,6 +235,7 @@ test.for([
   { host: "", address: "127.0.0.1:7373" },
   { host: "0.0.0.0", address: "127.0.0.1:7373" },
   { host: "::", address: "[::1]:7373" },
+  { host: "::ffff:0.0.0.0", address: "127.0.0.1:7373" },
   { host: "10.1.2.3", address: "10.1.2.3:7373" },
   { host: "2001:db8::5", address: "[2001:db8::5]:7373" },
   { host: "localhost", address: "localhost:7373" },

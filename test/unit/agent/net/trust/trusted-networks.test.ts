@@ -37,6 +37,9 @@ test.for([
   { networks: ["203.0.113.0/29"], ip: "203.0.113.7", isTrusted: true },
   { networks: ["203.0.113.0/29"], ip: "::ffff:203.0.113.7", isTrusted: true },
   { networks: ["203.0.113.0/29"], ip: "203.0.113.8", isTrusted: false },
+  { networks: ["::ffff:203.0.113.7"], ip: "203.0.113.7", isTrusted: true },
+  { networks: ["::ffff:203.0.113.0/125"], ip: "::ffff:203.0.113.7", isTrusted: true },
+  { networks: ["::ffff:203.0.113.0/125"], ip: "203.0.113.8", isTrusted: false },
   { networks: ["203.0.113.0/29"], ip: "10.0.0.1", isTrusted: true },
   { networks: ["198.51.100.1", "2001:db8::/64"], ip: "2001:db8::7", isTrusted: true },
   { networks: ["0.0.0.0/0"], ip: "2001:db8::7", isTrusted: false },
@@ -79,5 +82,11 @@ test("does not ask for a key if the agent has one that is not enforced", () => {
   const settings = { ...keyless, encryptKey: "key", encryptVerifyIncoming: false };
   expect(() => checkConfiguredAddresses(settings, parseIp("203.0.113.7"), undefined)).toThrow(
     "while encrypt_verify_incoming is false",
+  );
+});
+
+test("rejects an IPv4-mapped range whose prefix counts only the bits of the IPv4 address", () => {
+  expect(() => createTrustMatcher(["::ffff:203.0.113.0/24"])).toThrow(
+    'trusted_networks: invalid IP address or CIDR range "::ffff:203.0.113.0/24"',
   );
 });
