@@ -109,6 +109,27 @@ test.for([
   expect(fixture.host.api.calls).toHaveLength(calls);
 });
 
+test.for([
+  { header: "Content-Length: 90", body: '{"name":' },
+  { header: "Transfer-Encoding: chunked", body: '8\r\n{"name":\r\n' },
+])(
+  "neither logs an error nor counts a response if a client hangs up during a body with $header",
+  async ({ header, body }) => {
+    const fixture = await startHttpFixture();
+    const { host, server } = fixture;
+    const client = await RawHttpClient.open(fixture.address);
+    const headers = `Authorization: Bearer right\r\nContent-Type: application/json\r\n${header}\r\n`;
+    client.send(formatGetRequest("/v1/event", headers).replace("GET", "POST") + body);
+    await eventually("the body is being read", () => host.log.messagesAt("info").length > 0);
+    client.socket.destroy();
+    await eventually("the connection has closed", () => server.stats.connections === 0);
+    await expectServerHealthy(fixture);
+    expect(host.log.messagesAt("error")).toEqual([]);
+    await eventually("the last response is counted", () => "2xx" in server.stats.answers);
+    expect(server.stats.answers).toEqual({ "2xx": 1 });
+  },
+);
+
 test("responds 413 to a chunked body that exceeds the limit", async () => {
   const fixture = await startHttpFixture();
   const client = await RawHttpClient.open(fixture.address);
