@@ -1,5 +1,5 @@
 import { createTokenVerifier, getClientIp } from "../rpc/listener.js";
-import { isLocalClient } from "../system/network/local-client.js";
+import { isLocalClient, mayBeForwarded } from "../system/network/local-client.js";
 import { HttpError } from "./http-error.js";
 import type { HttpExchange } from "./route.js";
 
@@ -19,14 +19,19 @@ export function listChallenges(method: string): readonly string[] {
  * can read the same through RPC, and because handlers never receive the token.
  */
 export function authorizeReadRequest({ connection, incoming, server }: HttpExchange): void {
-  if (connection.isTrusted || isLocalClient(incoming.socket)) return;
+  const { socket } = incoming;
+  if (connection.isTrusted) return;
+  if (!mayBeForwarded(socket, connection.isWildcard) && isLocalClient(socket)) return;
+  const localHint = connection.isWildcard
+    ? ` On the agent's own host, http://127.0.0.1:${socket.localPort}/ needs no token.`
+    : "";
   const verifyToken = createTokenVerifier(server.host.token);
   if (verifyToken === undefined) {
     throw new HttpError(
       403,
       "other hosts can read only /metrics, /healthz and /readyz, because http_token is not set",
       "Set http_token (GOSSIPD_HTTP_TOKEN) on the agent and restart it. A request to a container's " +
-        "published port also counts as coming from another host.",
+        `published port also counts as coming from another host.${localHint}`,
     );
   }
   const { authorization = "" } = incoming.headers;
@@ -36,7 +41,7 @@ export function authorizeReadRequest({ connection, incoming, server }: HttpExcha
     401,
     token === undefined ? "requests from other hosts require a token" : "invalid token",
     "Enter the agent's http_token as the password, with any user name, or send it in the header " +
-      "Authorization: Bearer TOKEN.",
+      `Authorization: Bearer TOKEN.${localHint}`,
   );
 }
 

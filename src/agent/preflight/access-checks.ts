@@ -2,6 +2,7 @@ import { formatIp, parseIp } from "../../base/cluster/address.js";
 import { isLoopbackIp, isUnspecifiedIp } from "../../base/cluster/ip-ranges.js";
 import { runIgnoringOperatorError } from "../../base/errors.js";
 import type { WarningCallback } from "../../base/json/ignored-json.js";
+import { isAmbiguousUid } from "../../system/processes/user-namespace.js";
 import type { Settings } from "../config/settings.js";
 import {
   findSourceAddressForSeeds,
@@ -14,6 +15,7 @@ import {
   resolveAdvertisedAddress,
   resolveAdvertiseFlag,
   resolveBindAddress,
+  splitHostAndRequiredPort,
 } from "../net/sockets/addresses.js";
 import { getHostSubnets } from "../net/sockets/interfaces.js";
 import {
@@ -56,22 +58,41 @@ export async function checkGossipAddress(settings: Settings, warn: WarningCallba
 /** Returns the limits on other hosts and users that follow from the settings. They are not mistakes. */
 export function listAccessNotes(settings: Settings): readonly string[] {
   const notes: string[] = [];
-  for (const address of settings.httpAddr.filter(isReachableFromOtherHosts)) {
+  for (const address of settings.httpAddr) {
+    const listener = runIgnoringOperatorError(() => parseHttpAddress(address));
+    if (listener?.kind !== "tcp" || isLoopbackHost(listener.host)) continue;
+    const exception = isWildcardHost(listener.host)
+      ? `; this host counts as another unless it connects to 127.0.0.1:${listener.port}`
+      : "";
     notes.push(
       settings.httpToken === ""
-        ? `Note: other hosts can read only /metrics, /healthz and /readyz at http_addr ${address}; set http_token if they need the status page or the API`
-        : `Note: other hosts must send http_token to read the status page or the API at http_addr ${address}`,
+        ? `Note: other hosts can read only /metrics, /healthz and /readyz at http_addr ${address}; set http_token if they need the status page or the API${exception}`
+        : `Note: other hosts must send http_token to read the status page or the API at http_addr ${address}${exception}`,
     );
   }
   // Only a keyring file keeps a new key, so only its users rotate keys.
   if (settings.keyringFile !== "" && settings.rpcAuth === "")
-    notes.push("Note: without rpc_auth, only root and the agent's user can run gossipd keys");
+    notes.push(`Note: without rpc_auth, ${describeKeyAccess(settings.rpcAddr)}`);
   return notes;
 }
 
-function isReachableFromOtherHosts(httpAddr: string): boolean {
-  const address = runIgnoringOperatorError(() => parseHttpAddress(httpAddr));
-  if (address?.kind !== "tcp") return false;
-  const ip = parseIp(address.host);
-  return ip === undefined ? address.host !== "localhost" : !isLoopbackIp(ip);
+function describeKeyAccess(rpcAddr: string): string {
+  const uid = process.geteuid?.();
+  if (uid !== undefined && isAmbiguousUid(uid))
+    return `user ${uid} cannot run gossipd keys, because in this user namespace every unmapped user has that ID`;
+  const rule = "only root and the agent's user can run gossipd keys";
+  const listener = runIgnoringOperatorError(() => splitHostAndRequiredPort(rpcAddr));
+  return listener !== undefined && isWildcardHost(listener.host)
+    ? `${rule}, and only with -rpc-addr 127.0.0.1:${listener.port}`
+    : rule;
+}
+
+function isLoopbackHost(host: string): boolean {
+  const ip = parseIp(host);
+  return ip === undefined ? host === "localhost" : isLoopbackIp(ip);
+}
+
+function isWildcardHost(host: string): boolean {
+  const ip = parseIp(host);
+  return ip === undefined ? host === "" : isUnspecifiedIp(ip);
 }

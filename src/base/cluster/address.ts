@@ -107,6 +107,11 @@ export function parseIp(text: string): Bytes | undefined {
   return text.includes(":") ? parseIpv6(text) : parseIpv4(text);
 }
 
+/** Like {@link parseIp}, but drops the zone that the system appends to a link-local address (`%eth0`). */
+export function parseScopedIp(text: string): Bytes | undefined {
+  return parseIp(text.replace(/%.*/, ""));
+}
+
 /**
  * Normalizes an IP address string so that equal addresses compare equal. Returns undefined if
  * `text` is not an IP address.

@@ -1,11 +1,12 @@
 import type { Socket } from "node:net";
-import { normalizeIp } from "../../base/cluster/address.js";
+import { formatIp, parseScopedIp } from "../../base/cluster/address.js";
 import {
   listChildProcessesSync,
   listProcesses,
   listProcessTree,
   type ProcessEntry,
 } from "../processes/processes.js";
+import { isAmbiguousUid } from "../processes/user-namespace.js";
 import { findSocketHolder } from "./socket-holder.js";
 import {
   parseSocketTable,
@@ -43,7 +44,8 @@ export async function findClientProcess(
 export async function findClientUid(socket: Socket): Promise<number | undefined> {
   const row = await findClientSocket(socket);
   // The kernel lists a socket that its process has closed as root's.
-  return row?.inode === "0" ? undefined : row?.uid;
+  if (row === undefined || row.inode === "0") return undefined;
+  return isAmbiguousUid(row.uid) ? undefined : row.uid;
 }
 
 async function findClientSocket(socket: Socket): Promise<SocketTableRow | undefined> {
@@ -58,6 +60,7 @@ async function findClientSocket(socket: Socket): Promise<SocketTableRow | undefi
   );
 }
 
-function isAddress(address: SocketAddress, ip: string, port: number | undefined): boolean {
-  return address.port === port && address.ip === normalizeIp(ip);
+function isAddress(address: SocketAddress, text: string, port: number | undefined): boolean {
+  const ip = parseScopedIp(text);
+  return address.port === port && ip !== undefined && address.ip === formatIp(ip);
 }

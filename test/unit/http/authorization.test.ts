@@ -71,6 +71,23 @@ test("the agent's own host reads without the token", async () => {
   expect(await fetchStatus(`${url}/v1/handlers/log`)).toBe(200);
 });
 
+test.for([
+  { listener: "127.0.0.1", client: "10.89.0.2", status: 200 },
+  { listener: "0.0.0.0", client: "10.89.0.2", status: 401 },
+  { listener: "0.0.0.0", client: "127.0.0.1", status: 200 },
+  { listener: "0.0.0.0", client: "::ffff:127.0.0.1", status: 200 },
+])(
+  "a read without the token from the host's own address $client gets $status on $listener",
+  async ({ client, listener, status }) => {
+    const host = Object.assign(new ScriptedHost(), { token: "right" });
+    const { port } = new URL((await startHttpFixture({}, host, false, listener)).url);
+    fakeClientAddress(Number(port), client, client);
+    const response = await fetch(`http://127.0.0.1:${port}/v1/members`);
+    expect(response.status).toBe(status);
+    expect((await response.text()).includes(`http://127.0.0.1:${port}/`)).toBe(status === 401);
+  },
+);
+
 test("offers a password for reads, but does not accept it for writes", async () => {
   const url = await startForNeighbour("right");
   const read = await fetch(url);

@@ -32,9 +32,40 @@ test("serves a private client without rpc_auth, except for key commands", async 
   fakeClientAddress(server.port, "10.255.254.9");
   const client = await connect(server);
   expect(await client.members()).toEqual(server.api.members());
-  expect((await client.keys("list")).error).toMatch(keyRefusal);
+  expect((await client.keys("list")).error).toMatch(
+    /can manage keys; run the command on the agent's host, or set rpc_auth/,
+  );
   expect(server.api.calls).toEqual([]);
 });
+
+test.for(["10.89.0.2", "203.0.113.1", "fe80::1%eth0"])(
+  "a wildcard listener serves a client at its own address %s, but names the loopback address for key commands",
+  async (ip) => {
+    const server = await TestRpcServer.start({ host: "0.0.0.0" });
+    fakeClientAddress(server.port, ip, ip);
+    const client = await connect(server);
+    expect(await client.members()).toEqual(server.api.members());
+    expect((await client.keys("list")).error).toContain(`-rpc-addr 127.0.0.1:${server.port} `);
+    expect(server.api.calls).toEqual([]);
+  },
+);
+
+test("a wildcard listener accepts key commands through the loopback address", async () => {
+  const server = await TestRpcServer.start({ host: "0.0.0.0" });
+  await (await connect(server)).keys("list");
+  expect(server.api.calls).toHaveLength(1);
+});
+
+test.runIf(process.platform === "linux")(
+  "identifies the user of a client whose address has a zone",
+  async () => {
+    const server = await TestRpcServer.start();
+    // The kernel's socket table has no zones. A real link-local address would need root.
+    fakeClientAddress(server.port, "127.0.0.1%lo", "127.0.0.1%lo");
+    await (await connect(server)).keys("list");
+    expect(server.api.calls).toHaveLength(1);
+  },
+);
 
 describe.skipIf(process.platform !== "linux" || process.getuid?.() !== 0)("local users", () => {
   /** A socket belongs to the user who has created it. */

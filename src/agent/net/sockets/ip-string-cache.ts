@@ -1,4 +1,4 @@
-import { type Address, formatIp, parseIp, unmapIpv4 } from "../../../base/cluster/address.js";
+import { type Address, formatIp, parseScopedIp, unmapIpv4 } from "../../../base/cluster/address.js";
 import type { Bytes } from "../../../base/units.js";
 
 /** Maximum number of cached parse results. The cache is cleared when it is full. */
@@ -29,7 +29,7 @@ export class IpStringCache {
   parse(text: string, port: number): Address | undefined {
     let ip = this.#parsed.get(text);
     if (ip === undefined) {
-      const parsed = parseIp(text.replace(/%.*$/, ""));
+      const parsed = parseScopedIp(text);
       if (parsed === undefined) return undefined;
       if (this.#parsed.size >= maxCacheSize) this.#parsed.clear();
       ip = unmapIpv4(parsed);

@@ -5,6 +5,7 @@ const defaults = {
   httpAddr: [],
   httpToken: "",
   keyringFile: "",
+  rpcAddr: "127.0.0.1:7373",
   rpcAuth: "",
 };
 
@@ -14,6 +15,8 @@ test.for([
   { changes: { httpAddr: ["0.0.0.0:7380"] }, note: "set http_token" },
   { changes: { httpAddr: ["web1:7380"], httpToken: "t" }, note: "must send http_token" },
   { changes: { keyringFile: "keys.json" }, note: "only root and the agent's user" },
+  { changes: { httpAddr: ["[::]:7380"] }, note: "unless it connects to 127.0.0.1:7380" },
+  { changes: { keyringFile: "keys.json", rpcAddr: ":73" }, note: "with -rpc-addr 127.0.0.1:73" },
   { changes: { keyringFile: "keys.json", rpcAuth: "t" }, note: undefined },
 ])("notes $note for $changes", ({ changes, note }) => {
   const expected = note === undefined ? [] : [expect.stringContaining(note)];
