@@ -2,16 +2,31 @@ import { join } from "node:path";
 import { tryReadFile } from "../paths.js";
 
 /**
- * Returns the hard limit of the process's memory cgroup in bytes. Returns undefined if the memory
- * controller is not on cgroup v1, or if the limit cannot be read.
+ * Returns the limit in bytes at which the kernel kills a process of this memory cgroup. Returns
+ * undefined if it cannot be read. `process.constrainedMemory()` would also report limits at which nothing
+ * is killed: the soft limit of cgroup v1, `memory.high` and `ulimit -v`.
  */
+export function readCgroupHardMemoryLimit(root = "/"): number | undefined {
+  return readCgroupV1MemoryLimit(root) ?? readLimit(root, /^0::(.*)$/m, "", "memory.max");
+}
+
+/** Like {@link readCgroupHardMemoryLimit}, but returns undefined if the controller is on cgroup v2. */
 export function readCgroupV1MemoryLimit(root = "/"): number | undefined {
-  const memberships = tryReadFile(join(root, "proc/self/cgroup")) ?? "";
-  const [, group] = /^\d+:memory:(.*)$/m.exec(memberships) ?? [];
+  return readLimit(root, /^\d+:memory:(.*)$/m, "memory", "memory.limit_in_bytes");
+}
+
+function readLimit(
+  root: string,
+  groupPattern: RegExp,
+  mount: string,
+  file: string,
+): number | undefined {
+  const [, group] = groupPattern.exec(tryReadFile(join(root, "proc/self/cgroup")) ?? "") ?? [];
   if (group === undefined) return undefined;
-  const readLimit = (directory: string): string | undefined =>
-    tryReadFile(join(root, "sys/fs/cgroup/memory", directory, "memory.limit_in_bytes"));
-  // A container has its own group mounted as the root, but still sees the host's path of the group.
-  const limit = readLimit(group) ?? readLimit("/");
-  return limit === undefined ? undefined : Number(limit);
+  const read = (directory: string): string | undefined =>
+    tryReadFile(join(root, "sys/fs/cgroup", mount, directory, file))?.trim();
+  // A container has its own group mounted as the root, but may still see the host's path of the group.
+  const limit = read(group) ?? read("/");
+  if (limit === undefined) return undefined;
+  return limit === "max" ? Number.POSITIVE_INFINITY : Number(limit);
 }

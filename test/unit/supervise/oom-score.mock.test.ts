@@ -1,12 +1,13 @@
 import { readFileSync } from "node:fs";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { ApplicationProcess } from "../../../src/supervise/application.js";
-import { computeOomScore } from "../../../src/supervise/oom-score.js";
+import { computeOomScore, withApplicationOomScore } from "../../../src/supervise/oom-score.js";
 import { Watchdog } from "../../../src/supervise/watchdog.js";
+import { readCgroupHardMemoryLimit } from "../../../src/system/processes/cgroup-memory.js";
 
-vi.mock("../../../src/system/processes/cgroup-memory.js", () => ({
-  readCgroupV1MemoryLimit: () => 1,
-}));
+const readOwnScore = () => readFileSync("/proc/self/oom_score_adj", "utf8");
+
+vi.mock("../../../src/system/processes/cgroup-memory.js");
 
 test.for([
   { inherited: 0, limitBytes: 200, score: 250 },
@@ -28,7 +29,7 @@ test.for([
 test.runIf(process.platform === "linux")(
   "under a limit, starts the application with the raised score, and keeps the agent's",
   async () => {
-    const readOwnScore = () => readFileSync("/proc/self/oom_score_adj", "utf8");
+    vi.mocked(readCgroupHardMemoryLimit).mockReturnValue(1);
     const before = readOwnScore();
     const watchdog = new Watchdog();
     onTestFinished(() => watchdog.close());
@@ -39,5 +40,15 @@ test.runIf(process.platform === "linux")(
     );
     expect(readOwnScore()).toBe(before);
     expect(await ended).toEqual({ kind: "exited", status: 0 });
+  },
+);
+
+test.runIf(process.platform === "linux")(
+  "keeps the score under a limit at which nothing is killed, such as ulimit -v",
+  () => {
+    vi.mocked(readCgroupHardMemoryLimit).mockReturnValue(undefined);
+    const constrainedMemory = vi.spyOn(process, "constrainedMemory").mockReturnValue(1);
+    onTestFinished(() => constrainedMemory.mockRestore());
+    expect(withApplicationOomScore(readOwnScore)).toBe(readOwnScore());
   },
 );

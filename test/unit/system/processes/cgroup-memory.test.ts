@@ -1,5 +1,8 @@
 import { expect, test } from "vitest";
-import { readCgroupV1MemoryLimit } from "../../../../src/system/processes/cgroup-memory.js";
+import {
+  readCgroupHardMemoryLimit,
+  readCgroupV1MemoryLimit,
+} from "../../../../src/system/processes/cgroup-memory.js";
 import { tempDir } from "../../../support/temp-dir.js";
 
 const v1 = { "proc/self/cgroup": "5:cpu,cpuacct:/other\n4:memory:/docker/web\n0::/\n" };
@@ -18,4 +21,24 @@ test.for([
   { where: "without /proc", files: rootLimit, limit: undefined },
 ])("returns $limit $where", ({ files, limit }) => {
   expect(readCgroupV1MemoryLimit(tempDir(files))).toBe(limit);
+});
+
+const v2 = { "proc/self/cgroup": "0::/web\n", "sys/fs/cgroup/web/memory.high": "512\n" };
+
+test.for([
+  { where: "on cgroup v1", files: { ...v1, ...ownLimit }, limit: 1_024 },
+  {
+    where: "on cgroup v2",
+    files: { ...v2, "sys/fs/cgroup/web/memory.max": "4096\n" },
+    limit: 4_096,
+  },
+  { where: "in a container", files: { ...v2, "sys/fs/cgroup/memory.max": "4096\n" }, limit: 4_096 },
+  {
+    where: "with only memory.high",
+    files: { ...v2, "sys/fs/cgroup/web/memory.max": "max\n" },
+    limit: Number.POSITIVE_INFINITY,
+  },
+  { where: "without the controller", files: { "proc/self/cgroup": "0::/\n" }, limit: undefined },
+])("returns the hard limit $limit $where", ({ files, limit }) => {
+  expect(readCgroupHardMemoryLimit(tempDir(files))).toBe(limit);
 });
