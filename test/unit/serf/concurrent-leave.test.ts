@@ -46,3 +46,30 @@ describe.for([0, 150, 400, 700, 1_000, 1_300])("members leaving %i ms apart", (s
     },
   );
 });
+
+describe("a hurried leave", () => {
+  /** Returns how long the leave of one of three members takes. */
+  function measureLeave(isHurried: boolean, queuedEvents: number): number {
+    const cluster = new SerfCluster({ seed: 1 });
+    const [node, ...peers] = cluster.addJoined(["a", "b", "c"]);
+    cluster.run(seconds(10));
+    const start = cluster.now;
+    for (let index = 0; index < queuedEvents; index += 1)
+      node.serf.userEvent(start, `event${index}`, new Uint8Array(400), false);
+    let took = Number.NaN;
+    node.serf.leave(start, () => (took = cluster.now - start), "restart", isHurried);
+    cluster.flush(node);
+    cluster.run(seconds(10));
+    for (const { serf } of peers)
+      expect(serf.members().find(({ name }) => name === "a").status).toBe("left");
+    return took;
+  }
+
+  test("skips the last second if nothing is left to gossip", () => {
+    expect(measureLeave(false, 0) - measureLeave(true, 0)).toBe(seconds(1));
+  });
+
+  test("takes as long as any other if user events are still queued", () => {
+    expect(measureLeave(true, 50)).toBe(measureLeave(false, 50));
+  });
+});
