@@ -4,7 +4,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { catchesSignal } from "../../../../src/system/processes/process-group.js";
 import { readProcFileSync } from "../../../../src/system/processes/processes.js";
 import { eventually } from "../../../support/harness/waiting.js";
-import { reportSkip } from "../../../support/system/programs.js";
+import { missingPrograms, reportSkip } from "../../../support/system/programs.js";
 
 const canRun = process.platform === "linux" && spawnSync("perl", ["-MPOSIX", "-e0"]).status === 0;
 if (!canRun) reportSkip("needs Linux and perl");
@@ -31,3 +31,22 @@ test.skipIf(!canRun).for([
   );
   expect(catchesSignal(pid, "SIGTERM")).toBe(expected);
 });
+
+test.skipIf(process.platform !== "linux" || missingPrograms("python3").length > 0)(
+  "catchesSignal counts the signals for which a process waits in sigwait, and no others",
+  async () => {
+    const script = `from signal import *
+signals = {SIGTERM, SIGUSR2}
+pthread_sigmask(SIG_BLOCK, signals)
+sigwait(signals)`;
+    const child = spawn("python3", ["-c", script]);
+    onTestFinished(() => void child.kill("SIGKILL"));
+    const { pid = 0 } = child;
+    await eventually("it waits", () => readProcFileSync(pid, "wchan")?.includes("sigtimedwait"));
+    expect(catchesSignal(pid, "SIGTERM")).toBe(true);
+    expect(catchesSignal(pid, "SIGUSR2")).toBe(true);
+    // Yama can forbid even a parent to inspect its child. Every signal counts then.
+    const isSetHidden = readProcFileSync(pid, "syscall") === undefined;
+    expect(catchesSignal(pid, "SIGHUP")).toBe(isSetHidden);
+  },
+);
