@@ -1,4 +1,5 @@
 import type { MemberEventKind } from "../base/cluster/member.js";
+import type { MemberReadiness } from "../base/cluster/readiness.js";
 import type { Millis } from "../base/units.js";
 import type { SwimObservation } from "../swim/observation.js";
 
@@ -13,6 +14,7 @@ export type AgentEvent =
   | HandlerFinishedEvent
   | BalancerReconciledEvent
   | ProcessStalledEvent
+  | ReadinessChangedEvent
   | AgentStarted
   | AgentLeaving;
 
@@ -80,6 +82,15 @@ export interface ProcessStalledEvent {
   readonly node: string;
   readonly how: "paused" | "busy" | "clock";
   readonly took: Millis;
+}
+
+/** The readiness that the local member advertises has changed. */
+export interface ReadinessChangedEvent {
+  readonly kind: "readiness";
+  readonly node: string;
+  readonly readiness: MemberReadiness;
+  /** Why the supervised application is not ready, such as the failure of its check. */
+  readonly reason?: string | undefined;
 }
 
 /** The local agent started. */

@@ -1,3 +1,4 @@
+import { readinessLabels } from "../base/cluster/readiness.js";
 import type { AgentEvent, AgentEventOfKind } from "../observe/agent-event.js";
 import type { HandlerRun } from "../observe/handler-run.js";
 import { formatElapsed, pluralize } from "./format.js";
@@ -162,6 +163,13 @@ const describers: {
       "warn",
       [`This agent stalled for ${formatElapsed(duration)}`],
       stallLabels[stallKind],
+    ),
+  readiness: ({ readiness, reason }) =>
+    describe(
+      "Agent",
+      reason === undefined ? "info" : "warn",
+      [`This member is ${readinessLabels[readiness]}`],
+      reason ?? "",
     ),
   started: ({ address }) => describe("Agent", "info", ["This agent started"], `Address ${address}`),
   leaving: () => describe("Agent", "info", ["This agent is leaving the cluster"], "Graceful leave"),

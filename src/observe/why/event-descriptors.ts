@@ -1,4 +1,5 @@
 import { memberEventKinds } from "../../base/cluster/member.js";
+import { memberReadinessKinds, readinessLabels } from "../../base/cluster/readiness.js";
 import * as json from "../../base/json/json-schema.js";
 import { pluralize } from "../../base/text/format-text.js";
 import { type AgentEvent, type AgentEventOfKind, maxMemberNamesPerEvent } from "../agent-event.js";
@@ -203,6 +204,12 @@ const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEv
     fields: { node: text, how: oneOf("paused", "busy", "clock"), took: time },
     describe: ({ how: stallKind, node, took: duration }, fmt) =>
       `${fmt.name(node)} resumed after ${stallLabels[stallKind]} ${fmt.duration(duration)}`,
+  },
+  readiness: {
+    fields: { node: text, readiness: oneOf(...memberReadinessKinds), reason: text.optional },
+    describe: ({ node, readiness, reason }, fmt) =>
+      `${fmt.name(node)} is ${readinessLabels[readiness]}${reason === undefined ? "" : `: ${reason}`}`,
+    weight: () => 1,
   },
   started: {
     fields: { node: text, address: text },

@@ -34,7 +34,7 @@ import type {
   ExplanationFormatter,
 } from "./diagnosis.js";
 import { IncidentEvidence } from "./evidence.js";
-import { findIncidents, type Incident, splitAfterLastReturn } from "./incident.js";
+import { findIncidents, type Incident, splitAfterLastReturn, splitBeforeLoss } from "./incident.js";
 import type { MemberReport } from "./member-report.js";
 import { buildTimeline, type TimelineRow } from "./timeline.js";
 
@@ -60,6 +60,19 @@ const departureRules: readonly DiagnosisRule[] = [
   diagnoseHostDown,
   diagnoseSlowAcks,
 ];
+
+/**
+ * Causes that are a single event, so that symptoms from which the member had recovered are no part of
+ * them. The others, such as packet loss, account for repeated failures, and need the evidence of all.
+ */
+const singleEventCauses: ReadonlySet<Diagnosis["cause"]> = new Set([
+  "left",
+  "restarted",
+  "process-gone",
+  "stranger",
+  "paused",
+  "host-gone",
+]);
 
 /**
  * Time before and after an incident in which members' stalls and health changes are included in the
@@ -88,10 +101,7 @@ export function explainMemberHistory(
 ): MemberExplanation {
   const explain = (incident: Incident): readonly ExplainedIncident[] => {
     const diagnosis = diagnoseIncident(new IncidentEvidence(node, incident, reports), fmt);
-    // A return does not explain why the member is absent again. Other causes, such as packet loss,
-    // account for repeated failures, and need the evidence of all of them.
-    const isReturn = diagnosis.cause === "restarted" || diagnosis.cause === "moved";
-    const parts = isReturn ? splitAfterLastReturn(incident) : undefined;
+    const parts = splitIncident(incident, diagnosis, reports);
     return parts?.flatMap(explain) ?? [{ incident, diagnosis }];
   };
   const incidents = findIncidents(node, reports).flatMap(explain).reverse();
@@ -99,6 +109,18 @@ export function explainMemberHistory(
     incidents,
     rows: buildTimeline(reports).filter((row) => isRelevant(row, node, incidents)),
   };
+}
+
+/** Returns the parts of an incident that is more than one, oldest first. */
+function splitIncident(
+  incident: Incident,
+  { cause }: Diagnosis,
+  reports: readonly MemberReport[],
+): readonly Incident[] | undefined {
+  // A return does not explain why the member is absent again.
+  const isReturn = cause === "restarted" || cause === "moved";
+  const parts = isReturn ? splitAfterLastReturn(incident) : undefined;
+  return parts ?? (singleEventCauses.has(cause) ? splitBeforeLoss(incident, reports) : undefined);
 }
 
 function isRelevant(

@@ -104,6 +104,60 @@ export function splitAfterLastReturn(incident: Incident): readonly Incident[] | 
 }
 
 /**
+ * Splits off the symptoms from which the member had recovered before it was lost. That is its latest
+ * loss if the incident is ongoing, and otherwise its first. Returns undefined if there are none.
+ */
+export function splitBeforeLoss(
+  incident: Incident,
+  reports: readonly MemberReport[],
+): readonly Incident[] | undefined {
+  const { begin, events, isResolved } = incident;
+  const lostAt = findLossTimes(incident).at(isResolved ? 0 : -1);
+  if (lostAt === undefined) return undefined;
+  const signsOfLife = [
+    ...events.filter(isSignOfLife).map(({ until }) => until),
+    ...reports.flatMap(({ roundTrips }) => roundTrips.map(({ at }) => at)),
+  ];
+  const lastSeenAt = Math.max(...signsOfLife.filter((at) => at <= lostAt));
+  // Repetitions that were merged count from their first occurrence.
+  const index = events.findIndex(({ at }) => at > lastSeenAt || at >= lostAt);
+  const [earlier, later] = [events.slice(0, index), events.slice(index)];
+  const [next] = later;
+  if (index <= 0 || next === undefined) return undefined;
+  // A new process can report its start before its peers notice that the old one is gone.
+  if (isResolved && earlier.some(({ deed: event }) => event.kind === "started")) return undefined;
+  const loss = { ...incident, begin: getEventStartTime(next), events: later };
+  if (!isSignificant(earlier)) return [loss];
+  const end = Math.max(...earlier.map(({ until }) => until));
+  return [{ begin, end, events: earlier, isResolved: true }, loss];
+}
+
+/**
+ * Returns the start of each outage in which the member was declared failed or left, or which has not
+ * ended. An outage lasts from a first suspicion, or the start of a leave, until no member suspects it.
+ */
+function findLossTimes({ events }: Incident): readonly WallTime[] {
+  const times = new Set<WallTime>();
+  const suspectingMembers = new Set<string>();
+  let outageStart: WallTime | undefined;
+  for (const { at, deed: event, from } of events) {
+    if (suspicionKinds.includes(event.kind)) suspectingMembers.add(from);
+    if (suspectingMembers.size > 0 || event.kind === "leaving") outageStart ??= at;
+    if (outageStart !== undefined && event.kind === "gone") times.add(outageStart);
+    if (!recoveryKinds.includes(event.kind)) continue;
+    suspectingMembers.delete(from);
+    if (suspectingMembers.size === 0) outageStart = undefined;
+  }
+  return [...times, ...(outageStart === undefined ? [] : [outageStart])];
+}
+
+/** Whether the event shows that the member's agent was running and reachable. */
+function isSignOfLife({ deed: event }: ReportedEvent): boolean {
+  if (event.kind === "probe") return event.outcome !== "lost";
+  return event.kind === "appeared" || (event.kind === "cleared" && event.why === "refuted");
+}
+
+/**
  * Returns the time at which an event began. A stall is recorded when it ends, so its duration is
  * subtracted.
  */
@@ -112,7 +166,8 @@ export function getEventStartTime({ at, deed: event }: MergedHistoryEntry): Wall
 }
 
 function isSymptom(event: AgentEvent, node: string): boolean {
-  if (!("node" in event) || event.node !== node || event.kind === "health") return false;
+  if (!("node" in event) || event.node !== node) return false;
+  if (event.kind === "health" || event.kind === "readiness") return false;
   return event.kind !== "stalled" || event.took >= minStallDuration;
 }
 

@@ -1,4 +1,4 @@
-import { chmodSync, existsSync, readFileSync, writeFileSync } from "node:fs";
+import { chmodSync, existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { expect } from "vitest";
@@ -581,4 +581,23 @@ test("when the agent is killed, terminates the application being started but not
   await eventually("the application is gone", () => !isProcessAlive(readPid("application")));
   expect(isProcessAlive(readPid("daemon"))).toBe(true);
   process.kill(readPid("daemon"));
+});
+
+test("why shows a failed check after the recovery, without the check's command or output", async ({
+  directory,
+  script,
+}) => {
+  const broken = join(directory, "broken");
+  const check = `-check-exec=echo s3cret; ! test -e ${broken}`;
+  const proc = script("exec sleep 600", { flags: [check, "-check-interval=100ms"] });
+  await proc.waitForState("ready");
+  writeFileSync(broken, "");
+  await proc.waitForState("starting");
+  rmSync(broken);
+  await proc.waitForState("ready");
+  const { stdout } = await proc.cli("why", "app");
+  expect(stdout).toMatch(
+    /Readiness history:\n(.*\n)*.*: not ready: check command: exit status 1\n/,
+  );
+  expect(stdout).not.toContain("s3cret");
 });

@@ -281,7 +281,7 @@ describe("config show", () => {
     };
     const defaults = await show();
     const values = Object.fromEntries(defaults.map(([name, { value }]) => [name, value]));
-    expect(values).toEqual({ stop_main_only: null, stop_signal: "", stop_timeout: "0s" });
+    expect(values).toEqual({ stop_main_only: null, stop_signal: "", stop_timeout: null });
     const directory = tempDir({ "agent.json": JSON.stringify(values) });
     expect(await show(`-config-dir=${directory}`)).toEqual(defaults);
   });

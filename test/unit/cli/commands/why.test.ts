@@ -170,6 +170,32 @@ No response from: mute.
     },
   );
 
+  test("lists when a member that has recovered was not ready, and why", async () => {
+    const cluster = await FakeCluster.create("web");
+    const reason = "GET http://127.0.0.1:8080/: status 503";
+    cluster.record(
+      "web",
+      9_000,
+      { kind: "readiness", node: "web", readiness: "unready", reason },
+      { kind: "readiness", node: "web", readiness: "ready" },
+      { kind: "readiness", node: "web", readiness: "maintenance" },
+      { kind: "readiness", node: "web", readiness: "ready" },
+    );
+    const { code, stdout } = await runCliCommand(cluster.agent, "why", "web");
+    expect(code).toBe(0);
+    expect(maskTimestamps(stdout)).toContain(`Readiness history:
+  at TIME: in maintenance
+  at TIME: not ready: ${reason}
+
+Its agent has not failed or been suspected`);
+    const json = await runCliCommand(cluster.agent, "why", "-format=json", "web");
+    const [, { begin, end, ...period }] = JSON.parse(json.stdout).unready;
+    expect([period, Date.parse(end) - Date.parse(begin)]).toEqual([
+      { readiness: "unready", reason },
+      100,
+    ]);
+  });
+
   test("abbreviates long reporter names in the timeline", async () => {
     const [first = "", second = ""] = ["one", "two"].map(
       (name) => `${name}.production.example.internal`,

@@ -291,3 +291,64 @@ test.for([
   const { incidents } = explainMemberHistory("web", [report("a", events)], plainFormatter);
   expect(incidents.map(({ diagnosis }) => diagnosis.cause)).toEqual(causes);
 });
+
+const gone = (why: string): AgentEvent => ({
+  kind: "gone",
+  node: "web",
+  state: why === "told" ? "left" : "failed",
+  by: why === "told" ? "web" : "a",
+  why,
+  incarnation: 2,
+  confirmations: 0,
+});
+const appeared: AgentEvent = {
+  kind: "appeared",
+  node: "web",
+  address: "10.0.0.1:7946",
+  before: "failed",
+  incarnation: 3,
+};
+const late = probe({ outcome: "late", took: 900 });
+const pause = [probe({ tcp: "silent" }), suspected("a"), cleared];
+const crash = [probe({ tcp: "refused" }), suspected("a"), gone("refused")];
+
+test.for([
+  { title: "a late ack and a crash", events: [late, ...crash], incidents: ["process-gone at 1"] },
+  {
+    title: "several late acks and a crash",
+    events: [late, late, late, ...crash],
+    incidents: ["process-gone at 3", "overloaded at 0"],
+  },
+  {
+    title: "a pause and a crash",
+    events: [...pause, ...crash],
+    incidents: ["process-gone at 3", "paused at 0"],
+  },
+  {
+    title: "a pause and the loss of the host",
+    events: [...pause, probe({}), suspected("a"), gone("timeout")],
+    incidents: ["host-gone at 3", "paused at 0"],
+  },
+  {
+    title: "a pause and a leave",
+    events: [...pause, gone("told")],
+    incidents: ["left at 3", "paused at 0"],
+  },
+  {
+    title: "a pause, a crash and a restart",
+    events: [...pause, ...crash, appeared],
+    incidents: ["restarted at 3", "paused at 0"],
+  },
+  {
+    title: "two restarts",
+    events: [...crash, appeared, ...crash, appeared],
+    incidents: ["restarted at 0"],
+  },
+])("dates $title as $incidents", ({ events, incidents }) => {
+  const explanation = explainMemberHistory("web", [report("a", events)], plainFormatter);
+  expect(
+    explanation.incidents.map(
+      ({ diagnosis, incident }) => `${diagnosis.cause} at ${(incident.begin - 100_000) / 1_000}`,
+    ),
+  ).toEqual(incidents);
+});
