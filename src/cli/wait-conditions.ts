@@ -7,6 +7,7 @@ import type { LocalAgentInfo } from "../observe/member-info.js";
 import type { MemberListDigestResponse } from "../observe/view/view-query.js";
 import type { MemberFilter } from "../rpc/api.js";
 import type { RpcClient } from "../rpc/client.js";
+import { describeDepartedMembers } from "./departed-members.js";
 import { createMemberListDigest, queryMemberListDigests } from "./members/agreement.js";
 import { diffMemberLists } from "./members/changes.js";
 import { escapeControlCharacters, escapeControlsAndWhitespace } from "./output.js";
@@ -35,7 +36,9 @@ export function createMemberCountCondition(
 ): WaitCondition {
   return async (agent) => {
     const { length } = await listMembers(agent, { ...filter, countOnly: true });
-    return judgeMemberCount(length, filter, expected, exactly);
+    const state = judgeMemberCount(length, filter, expected, exactly);
+    if (length >= expected || filter.name === "") return state;
+    return { ...state, details: await describeDepartedMembers(agent, filter) };
   };
 }
 

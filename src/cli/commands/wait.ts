@@ -57,7 +57,7 @@ export const waitCommand: CliCommand = {
     "-members COUNT":
       "Wait until at least COUNT members match -name, -status, -tag and -serving (default 1 if any of these filters is set).",
     "-exactly": "Treat -members as an exact count instead of a minimum.",
-    "-name REGEXP": `Count only members whose name matches the regular expression. ${regexAnchoringHelpText}`,
+    "-name REGEXP": `Count only members whose name matches the regular expression. ${regexAnchoringHelpText} On timeout, the command names those that have left or failed.`,
     "-status REGEXP":
       "Count only members whose status matches the regular expression (default alive).",
     "-tag KEY=REGEXP...": `Count only members whose value for the tag KEY matches the regular expression. ${regexAnchoringHelpText}`,

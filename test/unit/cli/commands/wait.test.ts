@@ -55,6 +55,42 @@ describe("wait -members", () => {
     expect(result).toEqual({ code, stdout, stderr: "" });
   });
 
+  test.for([
+    ["left", "starting", "left without draining, so the application may have exited"],
+    ["left", "draining", "left the cluster"],
+    ["leaving", "draining", "is leaving the cluster"],
+    ["failed", "ready", "failed, because its agent stopped responding"],
+    ["failed", "draining", "failed; it was draining, so its grace period may have ended"],
+  ] as const)(
+    "says why a named member that is %s and %s does not count",
+    async ([status, state, reason]) => {
+      const fakeAgent = await startFakeAgent(
+        web("a"),
+        createMember("b", { status, tags: { state } }),
+        web("c", "left"),
+      );
+      for (const condition of ["-members=1", "-serving"]) {
+        const { code, stdout } = await runCliCommand(
+          fakeAgent,
+          "wait",
+          "-timeout=0",
+          "-name=b",
+          condition,
+        );
+        expect([code, stdout.split("\n").slice(1)]).toEqual([
+          2,
+          [`  b: ${reason}; for details, run: gossipd why b`, ""],
+        ]);
+      }
+    },
+  );
+
+  test("says that no member matches a name that the agent does not know", async () => {
+    const fakeAgent = await startFakeAgent(web("a"), web("c", "left"));
+    const { stdout } = await runCliCommand(fakeAgent, "wait", "-timeout=0", "-name=b", "-serving");
+    expect(stdout).toContain("\n  no member matches\n");
+  });
+
   test("returns as soon as enough members have joined", async () => {
     const fakeAgent = await startFakeAgent(web("a"));
     const { result, terminal } = startCommand(fakeAgent, "wait", "-members=2");
