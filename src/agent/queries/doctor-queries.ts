@@ -12,6 +12,7 @@ import {
   reachabilityRequestSchema,
 } from "../../observe/reachability.js";
 import { decodeText, encodeText } from "../../wire/text.js";
+import { packageVersion } from "../config/package-version.js";
 import type { PathProber } from "../net/diagnosis/path-check.js";
 import {
   getMaxResponsePayloadBytes,
@@ -70,6 +71,7 @@ export function registerDoctorQueries(
       const response: ReachabilityResponse = {
         now: Date.now(),
         alive,
+        release: packageVersion,
         reach: path?.reach ?? null,
         port: state,
       };

@@ -1,8 +1,9 @@
 import { type Address, formatAddress, formatIp } from "../../../base/cluster/address.js";
 import type { IpMatcher } from "../../../base/cluster/ip-ranges.js";
 import type { Member } from "../../../base/cluster/member.js";
+import { setLruEntry } from "../../../base/collections.js";
 import type { StructuredLogger } from "../../../base/log.js";
-import type { Instant } from "../../../base/units.js";
+import { type Instant, type Millis, minutes } from "../../../base/units.js";
 import type { SourceFilter } from "../../../swim/host.js";
 import { RefusalWarningLimiter } from "./refusal-warning-limiter.js";
 import {
@@ -17,6 +18,12 @@ export interface GossipSourceFilterDeps {
   readonly getLocalAddress: () => Address;
   readonly listMembers: () => readonly Member[];
 }
+
+/** Maximum number of refused addresses to remember. The least recent is evicted first. */
+const maxRefusedSources = 8;
+
+/** How long a refusal is reported. A host that wants to join tries again much sooner. */
+const refusalLifetime: Millis = minutes(10);
 
 /**
  * Admits gossip only from trusted networks and from members, unless a key is enforced. This is an
@@ -40,6 +47,8 @@ export class GossipSourceFilter implements SourceFilter {
   // Separate budgets keep a port scanner from suppressing the warnings about this agent's own joins.
   readonly #inboundWarnings = new RefusalWarningLimiter();
   readonly #outboundWarnings = new RefusalWarningLimiter();
+  /** When each of up to {@link maxRefusedSources} IP addresses was last refused. */
+  readonly #refusedAt = new Map<string, Instant>();
   /** The IP addresses of the members that have not left. Invalidated by every membership change. */
   #memberIps: ReadonlySet<string> | undefined;
 
@@ -57,12 +66,22 @@ export class GossipSourceFilter implements SourceFilter {
     if (this.#isTrusted(ip)) return true;
     const from = formatIp(ip);
     if (this.#isMemberIp(from)) return true;
-    if (this.#inboundWarnings.tryReport(this.#deps.now(), from))
+    const now = this.#deps.now();
+    setLruEntry(this.#refusedAt, from, now, maxRefusedSources);
+    if (this.#inboundWarnings.tryReport(now, from))
       this.#deps.log.warn(
         { from },
         "refused gossip from a public address; if that host belongs to the cluster, give every member the same encryption key, or add its address to trusted_networks",
       );
     return false;
+  }
+
+  /** Returns the IP addresses whose gossip has been refused recently, and would be again. */
+  listRefusedSources(): readonly string[] {
+    const since = this.#deps.now() - refusalLifetime;
+    return [...this.#refusedAt].flatMap(([ip, at]) =>
+      at > since && !this.#isMemberIp(ip) ? ip : [],
+    );
   }
 
   /**

@@ -86,3 +86,14 @@ test("reports a host that keeps retrying once an hour, and still reports the nex
   filter.admits(at("203.0.113.10"));
   expect(warnings()).toHaveLength(3);
 });
+
+test("lists a refused source for ten minutes, unless it becomes a member", () => {
+  const { filter, state } = createFilter();
+  for (const ip of ["10.9.9.9", "203.0.113.8", "203.0.113.9"]) filter.admits(at(ip));
+  expect(filter.listRefusedSources()).toEqual(["203.0.113.8", "203.0.113.9"]);
+  state.members = [createMember("web", { ip: "203.0.113.9" })];
+  filter.onMembersChanged();
+  expect(filter.listRefusedSources()).toEqual(["203.0.113.8"]);
+  state.now = minutes(10);
+  expect(filter.listRefusedSources()).toEqual([]);
+});
