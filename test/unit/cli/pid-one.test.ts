@@ -76,7 +76,11 @@ test.for([
   { input: "an argument is not UTF-8", env: {}, args: ["event", "a\ufffd"] },
   { input: "sockets are activated", env: { LISTEN_FDS: "1" }, args: ["run", "--", "app"] },
   { input: "an argument names a descriptor", env: {}, args: ["agent", "-config-file=/dev/fd/10"] },
-  { input: "a variable names a descriptor", env: { GOSSIPD_LB: "/proc/self/fd/3" }, args: ["run"] },
+  {
+    input: "a variable names a descriptor",
+    env: { GOSSIPD_LB_FILE: "/proc/self/fd/3" },
+    args: ["run"],
+  },
 ])("does not re-execute under an init if $input", ({ args, env }) => {
   expect(restart([createInit()], env, args)).toBeUndefined();
 });

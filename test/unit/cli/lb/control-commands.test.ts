@@ -134,7 +134,7 @@ test.for([
   ["statsu", 'Unknown command "lb statsu". Did you mean "lb status"?\n\nUsage: gossipd lb COMMAND'],
   [
     "apply",
-    "No load balancer config specified. Use -lb FILE or set GOSSIPD_LB.\n\nUsage: gossipd lb apply ",
+    "No load balancer config specified. Use -lb FILE or set GOSSIPD_LB_FILE.\n\nUsage: gossipd lb apply ",
   ],
 ] as const)("lb %s prints a usage error to stdout", async ([args, start]) => {
   const result = await runCliCommand(await TestRpcServer.start(), "lb", ...args.split(" "));
