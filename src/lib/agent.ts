@@ -78,7 +78,7 @@ export class Agent {
    * released.
    */
   static async start(options: AgentOptions = {}): Promise<Agent> {
-    checkNodeVersion();
+    checkNodeVersion("an embedded agent");
     // Imported lazily so that applications that only use `RpcClient` do not load the agent.
     const { launchEmbeddedAgent } = await import("./embedded.js");
     const listeners = new ListenerRegistry();

@@ -1,12 +1,18 @@
 import { OperatorError } from "../base/errors.js";
 
+/** What a program on an older Node.js can do instead. The archive and the package include their own. */
+const alternatives = {
+  "an embedded agent": 'run "gossipd agent"',
+  RpcClient: "run the gossipd commands",
+} as const;
+
 /**
- * Throws on an unsupported Node.js, on which an agent could start and then fail later. npm only warns
+ * Throws on an unsupported Node.js, on which the library could start and then fail later. npm only warns
  * about it. bin/gossipd.js has its own check, which must run before it loads any other file.
  */
-export function checkNodeVersion(): void {
+export function checkNodeVersion(feature: keyof typeof alternatives): void {
   if (Number.parseInt(process.versions.node, 10) >= 26) return;
   throw new OperatorError(
-    `an embedded agent needs Node.js 26 or later, but this is ${process.versions.node}; upgrade Node.js, or run "gossipd agent" from the archive or the Debian package`,
+    `${feature} needs Node.js 26 or later, but this is ${process.versions.node}; upgrade Node.js, or ${alternatives[feature]} from the archive or the Debian package`,
   );
 }

@@ -39,6 +39,7 @@ import {
   type Stats,
   type StringRecord,
 } from "./members.js";
+import { checkNodeVersion } from "./node-version.js";
 import type { KeyReport, QueryOptions, QueryReply } from "./queries.js";
 
 /** Address and credentials of an agent's RPC server. */
@@ -76,6 +77,7 @@ export class RpcClient {
    * rejected.
    */
   static async connect(options: RpcAddress = {}): Promise<RpcClient> {
+    checkNodeVersion("RpcClient");
     const target = parseRpcTarget(options);
     const wire = await import("../rpc/client.js");
     return new RpcClient(await wire.RpcClient.connect(target));
