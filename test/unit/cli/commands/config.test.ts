@@ -336,3 +336,8 @@ describe("config usage", () => {
     });
   });
 });
+
+test("config show prints a stop timeout of 0 as unset, without a warning", async () => {
+  const { stderr, stdout } = await runConfig(["show", bind, "-stop-timeout=0", "-format=json"]);
+  expect([JSON.parse(stdout).stop_timeout.value, stderr]).toEqual([null, ""]);
+});
