@@ -69,6 +69,17 @@ describe("a hurried leave", () => {
     expect(measureLeave(false, 0) - measureLeave(true, 0)).toBe(seconds(1));
   });
 
+  test("keeps the last second if no peer has been told, because a join may be in flight", () => {
+    const cluster = new SerfCluster({ seed: 1 });
+    const [node] = cluster.addJoined(["a"]);
+    node.serf.leave(cluster.now, () => {}, "restart", true);
+    cluster.flush(node);
+    cluster.run(900);
+    expect(node.serf.state).toBe("leaving");
+    cluster.run(seconds(1));
+    expect(node.serf.state).toBe("left");
+  });
+
   test("takes as long as any other if user events are still queued", () => {
     expect(measureLeave(true, 50)).toBe(measureLeave(false, 50));
   });
