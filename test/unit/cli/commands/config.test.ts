@@ -281,7 +281,7 @@ describe("config show", () => {
     };
     const defaults = await show();
     const values = Object.fromEntries(defaults.map(([name, { value }]) => [name, value]));
-    expect(values).toEqual({ stop_main_only: null, stop_signal: "", stop_timeout: "0s" });
+    expect(values).toEqual({ stop_main_only: null, stop_signal: "", stop_timeout: null });
     const directory = tempDir({ "agent.json": JSON.stringify(values) });
     expect(await show(`-config-dir=${directory}`)).toEqual(defaults);
   });
@@ -335,4 +335,9 @@ describe("config usage", () => {
       stderr: "flag provided but not defined: -nodes\nDid you mean -node?\n",
     });
   });
+});
+
+test("config show prints a stop timeout of 0 as unset, without a warning", async () => {
+  const { stderr, stdout } = await runConfig(["show", bind, "-stop-timeout=0", "-format=json"]);
+  expect([JSON.parse(stdout).stop_timeout.value, stderr]).toEqual([null, ""]);
 });
