@@ -279,7 +279,7 @@ describe("the deploy after an interrupted one", options, () => {
     expect([...short.lost, ...long.lost]).toEqual([]);
     expect(status, output).toBe(0);
     expect(output.match(/Clean stop/g)).toHaveLength(4);
-    for (const id of old) expect(site.readKeptLog(id).match(/Caught signal/g)).toHaveLength(1);
+    for (const id of old) expect(site.readKeptLog(id).match(/shutdown finished/g)).toHaveLength(2);
     await expectReplaced(site, all);
   });
 });
