@@ -5,7 +5,8 @@ import { signalGroup } from "../../src/system/processes/process-group.js";
 import { readCodeBlock } from "../support/docs/doc-pages.js";
 import { pause, timeUntil } from "../support/harness/waiting.js";
 import { findProgram } from "../support/system/programs.js";
-import { checklist, Site } from "./production/site.js";
+import { startLoad } from "../traffic/harness/start-load.js";
+import { checklist, Site, siteAddress } from "./production/site.js";
 import { buildTimeout, docker, run } from "./support/engine.js";
 
 const options = { timeout: 2 * buildTimeout };
@@ -33,6 +34,46 @@ describe("the watch", options, () => {
     ).toContain("nothing was deployed: a new container crashed");
     expect(await breakWhileWatched("30", "touch", "/tmp/sick")).toContain("did not keep serving");
     expect(await site.listReleases()).toEqual(["1"]);
+  });
+
+  test("stops a release that passes its check but fails its requests, unless the old one fails too", async (context) => {
+    const site = await Site.start(context, { release: "1" });
+    const old = await site.project.containers("web");
+    startLoad({ target: siteAddress, rate: 20, clients: { fresh: 4 } });
+
+    for (const release of ["errors", "cut-off"]) {
+      site.write("web/release", release);
+      const { output, status } = await site.deploy({ WATCH_TIME: "5" });
+      expect(status, output).toBe(1);
+      expect(output).toMatch(
+        /the new servers failed [1-9]\d* of \d+ requests, and the others 0 of/,
+      );
+      expect(output).toMatch(/nothing was deployed: .* set WATCH_TIME=0\.\n/);
+      expect(output).not.toContain("deploy.sh rollback");
+      expect(await site.project.containers("web")).toEqual(old);
+    }
+
+    for (const id of old) await docker("exec", id, "touch", "/tmp/outage");
+    site.write("web/release", "errors");
+    const { output, status } = await site.deploy({ WATCH_TIME: "5" });
+    expect(status, output).toBe(0);
+    expect(output).toMatch(/failed [1-9]\d* of \d+ requests, and the others [1-9]/);
+    expect(output).not.toContain("too little traffic");
+  });
+
+  test("says that it cannot judge a release without traffic, and is skipped for a maintenance page", async (context) => {
+    const site = await Site.start(context, { release: "1" });
+    site.write("web/release", "2");
+    const quiet = await site.deploy({ WATCH_TIME: "1" });
+    expect(quiet.status, quiet.output).toBe(0);
+    expect(quiet.output).toContain("0 of 0 requests, and the others 0 of 0.\nThat is too little");
+    expect(quiet.output).not.toContain("cannot read");
+
+    startLoad({ target: siteAddress, rate: 20, clients: { fresh: 4 } });
+    site.write("web/release", "errors");
+    const { output, status } = await site.deploy({ WATCH_TIME: "0" });
+    expect(status, output).toBe(0);
+    expect(await site.listReleases()).toEqual(["errors"]);
   });
 
   test("starts again after a lapse in readiness", async (context) => {

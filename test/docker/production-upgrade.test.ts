@@ -6,7 +6,7 @@ import { readDocPage, root } from "../support/docs/doc-pages.js";
 import { createTempDir, removeTempDir } from "../support/harness/temp-dir.js";
 import { startLoad } from "../traffic/harness/start-load.js";
 import { previousRelease } from "../traffic/support/releases.js";
-import { Site, siteAddress, siteDirectory } from "./production/site.js";
+import { parseKeptReleases, Site, siteAddress, siteDirectory } from "./production/site.js";
 import { buildTimeout, docker, gossipdImage, run } from "./support/engine.js";
 import { ensureImage } from "./support/setup.js";
 
@@ -49,8 +49,10 @@ describe(`a copy of the site of ${previousRelease}`, { timeout: 2 * buildTimeout
     await expectCleanDeploy(site, oldVersion);
   });
 
-  test("needs no other change to use the current deploy script", async (context) => {
+  test("needs no other change to use the current deploy script, which finds the kept images", async (context) => {
     const site = await startOldSite(context);
+    site.write("web/release", "2");
+    await expectCleanDeploy(site, oldVersion);
     cpSync(join(siteDirectory, "deploy.sh"), site.path("deploy.sh"));
     rmSync(site.path("deploy"), { recursive: true, force: true });
     expect(await site.deploy()).toEqual({
@@ -59,6 +61,12 @@ describe(`a copy of the site of ${previousRelease}`, { timeout: 2 * buildTimeout
     });
 
     cpSync(join(siteDirectory, "deploy"), site.path("deploy"), { recursive: true });
+    const kept = parseKeptReleases((await site.deploy({}, ["rollback"])).output);
+    const [previous] = kept.find(([, place]) => place === "not running");
+    const { output, status } = await site.rollBack(previous, { WATCH_TIME: "1" });
+    expect(status, output).toBe(0);
+    expect(output).not.toContain("cannot read HAProxy's counters");
+    expect(await site.listReleases()).toEqual(["1"]);
     await expectCleanDeploy(site, oldVersion);
   });
 

@@ -4,7 +4,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { signalGroup } from "../../src/system/processes/process-group.js";
 import { defaultWaitTimeout, timeUntil } from "../support/harness/waiting.js";
 import { startLoad } from "../traffic/harness/start-load.js";
-import { Site, siteAddress, siteDirectory } from "./production/site.js";
+import { findUndoTarget, Site, siteAddress, siteDirectory } from "./production/site.js";
 import { SiteTraffic } from "./production/traffic.js";
 import { buildTimeout, docker, run } from "./support/engine.js";
 
@@ -263,6 +263,7 @@ describe("the deploy after an interrupted one", options, () => {
     const site = await Site.start(context, { shutdownMillis: 0 });
     const old = await site.project.containers("web");
     const traffic = await startLongRequests(old);
+    site.write("web/release", "2");
     const first = site.startDeploy();
     for (const id of old) await waitForLog(id, "waiting for load balancers");
     signalGroup(first.pid, "SIGINT");
@@ -270,6 +271,7 @@ describe("the deploy after an interrupted one", options, () => {
     expect(first.stderr).toContain(
       "old containers may still be serving. Run the same command again",
     );
+    expect(findUndoTarget(first.stdout), first.combinedOutput).toBeDefined();
     const all = await site.project.containers("web");
     expect(all).toHaveLength(4);
 

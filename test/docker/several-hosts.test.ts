@@ -8,7 +8,13 @@ import { timeUntil } from "../support/harness/waiting.js";
 import { findProgram, missingNamespaces, missingPrograms } from "../support/system/programs.js";
 import { startLoad } from "../traffic/harness/start-load.js";
 import { readCommonName, writeCertificate } from "./production/certificate.js";
-import { checklist, hostsGuide, Site } from "./production/site.js";
+import {
+  checklist,
+  findUndoTarget,
+  hostsGuide,
+  parseKeptReleases,
+  Site,
+} from "./production/site.js";
 import { SshHosts } from "./several-hosts/ssh-hosts.js";
 import { buildTimeout, run } from "./support/engine.js";
 
@@ -31,6 +37,9 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
   let first: string;
   let second: string;
   let third: string;
+  // The names that deploy.sh gives to the application's releases "1" and "2".
+  let firstRelease: string;
+  let secondRelease: string;
 
   beforeAll(async () => {
     directory = createTempDir("several-hosts");
@@ -73,7 +82,7 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
     expect(output).not.toContain("cannot record the image");
   });
 
-  test("requires a token for RPC, and refuses a rollback without a previous image", async () => {
+  test("requires a token for RPC, and only lists the releases for a rollback without a name", async () => {
     for (const [host, service] of [
       [first, "balancer"],
       [second, "web"],
@@ -81,7 +90,12 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
       const command = `exec -T ${service} env -u GOSSIPD_RPC_AUTH -u SERF_RPC_AUTH gossipd members`;
       await expect(composeOn(host, command)).rejects.toThrow(/authentication required/i);
     }
-    expect(await expectRollback(1)).toContain("nothing was changed: there is no previous image");
+    const { output, status } = await site.deploy({}, ["rollback"]);
+    expect(status, output).toBe(1);
+    expect(output).toContain("nothing was changed: a rollback needs the name of a release");
+    const kept = parseKeptReleases(output);
+    expect(kept, output).toEqual([[expect.any(String), `running on ${second} ${third}`]]);
+    [[firstRelease]] = kept;
   });
 
   test("refuses another project name without advising a second balancer", async () => {
@@ -106,6 +120,9 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
     expect(output.match(/migrated 2/g)).toHaveLength(1);
     expect(output).toContain(`${second}: Running the job migrate`);
     expect(output.match(/watching it/g)).toHaveLength(1);
+    expect(output.match(/During the watch, the new servers failed 0 of/g)).toHaveLength(1);
+    expect(findUndoTarget(output), output).toBe(firstRelease);
+    [, secondRelease] = /^Release (\w{12}) of web/m.exec(output);
     expect(output.match(/Clean stop/g)).toHaveLength(2);
     expect(await fetchReleases()).toEqual(["2", "2"]);
     expect(output).not.toMatch(composeProgress);
@@ -139,6 +156,7 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
     const output = await expectDeploy(0, { PATH: `${site.path("bin")}:${hosts.env.PATH}` });
 
     expect(output).toContain("job ran");
+    expect(output).not.toContain("deploy.sh rollback");
     const environment = await composeOn(second, "exec -T web env");
     expect(environment).not.toMatch(/^(RELEASE|REQUEST_TIMEOUT)=/m);
     expect(environment).toContain("GOSSIPD_RPC_AUTH=own'$token\n");
@@ -151,44 +169,70 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
     await hosts.docker(third, "rmi", "--force", id);
     site.edit("web/Dockerfile", "WORKDIR", "RUN false\nWORKDIR");
 
-    const output = await expectRollback(0);
+    const output = await expectRollback(0, firstRelease);
 
     expect(output).not.toContain("job ran");
     expect(output.match(/\S+(?=: copying the image)/g)).toEqual([third]);
     expect(await fetchReleases()).toEqual(["1", "1"]);
     expect((await load.stop()).lost).toEqual([]);
-    site.edit("web/Dockerfile", "RUN false\n", "");
+    expect(findUndoTarget(output), output).toBe(secondRelease);
+
     site.write("compose.override.yaml", "services: {}");
+    expect(await expectRollback(0, firstRelease)).toBe(
+      `The release ${firstRelease} already serves everywhere, so nothing was changed.\n`,
+    );
+    site.edit("web/Dockerfile", "RUN false\n", "");
     await expectDeploy(0);
   });
 
   test("rolls back only the hosts that an unfinished deploy has reached", async () => {
     site.write("web/release", "half");
-    const deploy = site.startDeploy();
-    const isHalfWay = () => deploy.stdout.includes(`${third}: copying`);
-    await deploy.waitFor("reaches the last host", isHalfWay, buildTimeout);
-    signalGroup(deploy.pid, "SIGTERM");
-    expect(await deploy.exited, deploy.combinedOutput).toBe(1);
+    const deploy = await interruptHalfWay();
     expect(await fetchReleases()).toEqual(["half", "2"]);
 
-    expect(await expectRollback(0)).toContain(`${third}: already has this release`);
+    expect(findUndoTarget(deploy.stdout), deploy.combinedOutput).toBe(secondRelease);
+    expect(deploy.stderr).toContain(`${third}: ${secondRelease}\n`);
+    const places = parseKeptReleases(await expectRollback(1, "unknown")).map(([, place]) => place);
+    expect(places.toSorted()).toEqual([
+      "not running",
+      `running on ${second}`,
+      `running on ${third}`,
+    ]);
+
+    expect(await expectRollback(0, secondRelease)).toContain(`${third}: already has this release`);
 
     expect(await fetchReleases()).toEqual(["2", "2"]);
     const images = (await hosts.docker(third, "images", "--quiet")).split("\n");
     expect(new Set(images).size).toBe(2);
   });
 
-  test("does not roll back to the older image of a host that has missed a deploy", async () => {
-    const previous = `${site.project.name}-web:previous`;
-    const [stale, contentName] = ["stale", `${site.project.name}-web:content-stale`];
-    await hosts.docker(second, "tag", previous, stale);
+  test("names each host's release if one has missed a deploy, and rolls back to the named one", async () => {
+    await composeOn(third, "stop web");
+    site.edit(".env", /WEB_HOSTS=.*/, `WEB_HOSTS=${second}`);
+    // The last server is replaced only if it does not serve.
+    await composeOn(second, "stop web");
+    site.write("web/release", "missed");
+    const [, missed] = /^Release (\w{12}) of web/m.exec(await expectDeploy(0));
+    site.edit(".env", /WEB_HOSTS=.*/, `WEB_HOSTS=${second},${third}`);
     site.write("web/release", "newer");
-    await expectDeploy(0);
-    for (const name of [previous, contentName]) await hosts.docker(second, "tag", stale, name);
-    await hosts.docker(second, "rmi", stale);
 
-    await expectRollback(0);
+    const output = await expectDeploy(0);
 
+    expect(output).toContain(`was on ${second}, run:\n./deploy.sh rollback ${missed}\n`);
+    expect(output).toContain(`was on ${third}, run:\n./deploy.sh rollback ${secondRelease}\n`);
+    await expectRollback(0, secondRelease);
+    expect(await fetchReleases()).toEqual(["2", "2"]);
+  });
+
+  test("stops at the first host if the release passes its check but fails its requests", async () => {
+    startLoad({ target: { host: first, port: 8000 }, rate: 20, clients: { fresh: 4 } });
+    site.write("web/release", "errors");
+
+    const output = await expectDeploy(1, { WATCH_TIME: "5" });
+
+    expect(output).toMatch(/the new servers failed [1-9]\d* of \d+ requests, and the others 0 of/);
+    expect(output).toContain(`the deploy stopped: ${second}: the new servers failed far more`);
+    expect(output).not.toContain("deploy.sh rollback");
     expect(await fetchReleases()).toEqual(["2", "2"]);
   });
 
@@ -257,6 +301,7 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
     hosts.setLink(second, false);
     expect(await deploy.exited, deploy.combinedOutput).toBe(1);
     expect(deploy.stderr).toContain(`${second}: unknown`);
+    expect(findUndoTarget(deploy.stdout), deploy.combinedOutput).toBe(secondRelease);
     expect(await expectDeploy(1)).toContain(`nothing was changed: cannot reach ${second}`);
 
     hosts.setLink(second, true);
@@ -325,6 +370,22 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
     expect(await expectDeploy(1, { SERVICE: "balancer" })).toContain("nonsense");
     site.edit("balancer/haproxy.cfg", "  nonsense\n", "");
     expect(await (await fetch(`http://${first}:8000/`)).text()).toBe("6");
+  });
+
+  test("rolls back a balancer with the command that its deploy prints", async () => {
+    const header = "  http-response set-header X-Edition two\n";
+    const readEdition = async () => (await fetch(`http://${first}:8000/`)).headers.get("x-edition");
+    site.append("balancer/haproxy.cfg", header);
+    const output = await expectDeploy(0, { SERVICE: "balancer" });
+    expect(await readEdition()).toBe("two");
+    const command = `SERVICE=balancer ./deploy.sh rollback ${findUndoTarget(output)}`;
+    expect(output).toContain(`\n${command}\n`);
+
+    await site.project.runCommands(`WATCH_TIME=0 ${command}`);
+
+    expect(await readEdition()).toBeNull();
+    expect(await site.project.runCommands(command)).toContain("already serves everywhere");
+    site.edit("balancer/haproxy.cfg", header, "");
   });
 
   test("adds a balancer beside a server, renews its certificate, and removes it again", async () => {
@@ -399,10 +460,20 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
     return output;
   }
 
-  async function expectRollback(expected: number): Promise<string> {
-    const { output, status } = await site.rollBack();
+  async function expectRollback(expected: number, release: string): Promise<string> {
+    const { output, status } = await site.rollBack(release);
     expect(status, output).toBe(expected);
     return output;
+  }
+
+  /** Starts a deploy, and stops it once the first server has the release. */
+  async function interruptHalfWay() {
+    const deploy = site.startDeploy();
+    const isHalfWay = () => deploy.stdout.includes(`${third}: copying`);
+    await deploy.waitFor("reaches the last host", isHalfWay, buildTimeout);
+    signalGroup(deploy.pid, "SIGTERM");
+    expect(await deploy.exited, deploy.combinedOutput).toBe(1);
+    return deploy;
   }
 
   function runOn(host: string, commands: string): Promise<string> {

@@ -1,41 +1,67 @@
 # shellcheck shell=sh
-# The steps of "deploy.sh rollback" that take the place of the build.
+# The steps of "deploy.sh rollback RELEASE" that take the place of the build.
 
-# Sets $rollback_image to a content name, and $rollback_tag to its tag. A container that lacks the current image is
-# left from a run that stopped half-way. The current image then undoes that deploy, or finishes that rollback.
-choose_rollback_image() {
-  failure="cannot find the previous image"
-  current_image=$(read_site_image current)
-  if [ -n "$(without "$current_image" "$deployed_images")" ]; then
-    rollback_tag=current
-    rollback_image=$current_image
-  else
-    rollback_tag=previous
-    rollback_image=$(read_site_image previous)
-    [ "$rollback_image" != "$current_image" ] || rollback_image=
-  fi
-  [ -n "$rollback_image" ] ||
-    abort "there is no previous image of $service to roll back to. Deploy a fix or the earlier source with: ./deploy.sh"
+# Sets $release_image, and the host and the ID of an image that has it. Lists the kept releases if there is none.
+find_requested_release() {
+  failure="cannot list the kept releases"
+  kept_images=$(on_each_host list_kept_images)
+  [ -n "$kept_images" ] || abort "no release of $service is kept. Deploy a fix or the earlier source with: $(print_command)"
+  release_image=$(print_tagged_name "content-$requested_release")
+  while read -r _ name id _ address; do
+    [ "$name" = "$release_image" ] || continue
+    source_image=$id
+    source_host=$address
+    return 0
+  done <<END
+$kept_images
+END
+  describe_kept_releases "$kept_images"
+  [ -n "$requested_release" ] || abort "a rollback needs the name of a release. Run one of the commands above."
+  abort "the release \"$requested_release\" of $service is not kept. Run one of the commands above."
 }
 
-# Prints the image that has the tag $1 on most hosts, because a host that was added later has another history.
-# In a tie, the newer image wins, because the other host has probably missed some deploys.
-read_site_image() (
-  images=$(on_each_host read_dated_image "$1") || exit 1
-  echo "$images" | sort -r | awk '
-    { images[NR] = $2; votes[$2]++ }
-    END {
-      winner = images[1]
-      for (n = 2; n <= NR; n++) if (votes[images[n]] > votes[winner]) winner = images[n]
-      print winner
-    }'
+# Prints "CREATED CONTENT_NAME ID STATE HOST" for the host's two kept images, and for the image of each container.
+list_kept_images() (
+  for tag in current previous; do
+    id=$(docker images --quiet --no-trunc "$(print_tagged_name "$tag")") || exit 1
+    [ -z "$id" ] || print_kept_image "$id" kept || exit 1
+  done
+  containers=$(list_containers "$service") || exit 1
+  for container in $containers; do
+    details=$(inspect '{{.Image}} {{.State.Status}}' "$container") || exit 1
+    [ -z "$(read_image_id "${details% *}")" ] || print_kept_image "${details% *}" "${details#* }" || exit 1
+  done
 )
 
-# Prints "CREATED NAME" for the image tagged $1. The output is empty if the tag does not exist.
-read_dated_image() (
-  name=$(read_tagged_image "$1") || exit 1
-  [ -z "$name" ] || docker image inspect --format "{{.Created}} $name" "$(print_tagged_name "$1")"
+# print_kept_image ID STATE
+print_kept_image() (
+  name=$(read_content_name "$1") || exit 1
+  [ -z "$name" ] || docker image inspect --format "{{or .Created \"unknown\"}} $name $1 $2 $host" "$1"
 )
+
+# Describes each release in the output of list_kept_images, newest first.
+describe_kept_releases() {
+  echo "Kept releases of $service:"
+  echo "$1" | sort -r -s -k 1,1 | awk -v command="$(print_command) rollback" '
+    { sub(/.*:content-/, "", $2); sub(/\.[0-9]+/, "", $1) }
+    !($2 in created) { names[++count] = $2; created[$2] = $1 }
+    $4 == "running" { places[$2] = $5 == "" ? " this host" : places[$2] " " $5 }
+    END {
+      for (n = 1; n <= count; n++) {
+        name = names[n]
+        print "  " name ", built " created[name] ", " (name in places ? "running on" places[name] : "not running")
+        print "    " command " " name
+      }
+    }'
+}
+
+# exit_if_serving CHECK: ends the rollback if no container has another image, and the function CHECK succeeds.
+exit_if_serving() {
+  [ "$deployed_images" = "$release_image" ] && "$1" || return 0
+  echo "The release $requested_release already serves everywhere, so nothing was changed."
+  phase=unchanged
+  exit 0
+}
 
 # On one host, "docker compose up" must not bring back the release that is being undone.
 check_image_name() {
@@ -54,30 +80,16 @@ check_image_name() {
 
 # Prints a name that the user has given to the rollback's image, preferably in the repository that web uses now.
 print_own_name() (
-  names=$(list_image_names "$(print_tagged_name "$rollback_tag")" | grep -Ev "^$project-.*:(current|previous|kept)$") || :
+  names=$(list_image_names "$source_image" | grep -Ev "^$project-.*:(current|previous|kept)$") || :
   echo "$names" | grep -m 1 -F "${image%:*}:" || echo "$names" | head -n 1
 )
 
 is_rollback_image() {
-  [ "$(read_content_name "$1" 2>/dev/null)" = "$rollback_image" ]
+  [ "$(read_content_name "$1" 2>/dev/null)" = "$release_image" ]
 }
 
 restore_on_this_host() {
-  failure="cannot restore the previous image"
-  echo "Returning to the earlier image, with the current settings"
-  is_rollback_image "$image" || docker tag "$(print_tagged_name "$rollback_tag")" "$image"
-  record_image "$image"
-}
-
-# A host that was added since the image served gets it from one that has it.
-restore_on_several_hosts() {
-  for address in $hosts; do
-    [ -z "$(on "$address" read_image_id "$release_image")" ] || source_host=$address
-  done
-  source_image=$release_image
-  for host in $hosts; do
-    copy_release
-  done
-  failure="cannot restore the previous image"
-  on_each_host record_image "$release_image"
+  failure="cannot restore the image of the release $requested_release"
+  echo "Returning to the release $requested_release, with the current settings"
+  is_rollback_image "$image" || docker tag "$source_image" "$image"
 }

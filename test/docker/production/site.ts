@@ -36,6 +36,17 @@ export const siteDirectory = join(root, "docker/site");
 /** The engine may be the developer's own, so the site's port is published only on loopback. */
 export const siteAddress = { host: "127.0.0.1", port: 8094 };
 
+/** Returns the release in the command for a rollback, if the output of deploy.sh ends with one. */
+export function findUndoTarget(output: string): string | undefined {
+  return /^(?:SERVICE=balancer )?\.\/deploy\.sh rollback (\w{12})\n$(?!.)/ms.exec(output)?.[1];
+}
+
+/** Returns where each release in the list of a rollback without a name runs, newest first. */
+export function parseKeptReleases(output: string): [release: string, place: string][] {
+  const entry = /^ {2}(\w{12}), built \d{4}-[\d-]+T[\w:+-]+, (.*)\n.*\.\/deploy\.sh rollback \1$/gm;
+  return [...output.matchAll(entry)].map(([, release, place]) => [release, place]);
+}
+
 /** A copy of docker/site. */
 export class Site {
   readonly project: ComposeProject;
@@ -149,8 +160,8 @@ export class Site {
     return { status: await deploy.exited, output: deploy.combinedOutput };
   }
 
-  rollBack(variables?: Readonly<Record<string, string>>) {
-    return this.deploy(variables, ["rollback"]);
+  rollBack(release: string, variables?: Readonly<Record<string, string>>) {
+    return this.deploy(variables, ["rollback", release]);
   }
 
   /** Returns the releases of release.js that respond to several requests. */
