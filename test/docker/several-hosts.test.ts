@@ -206,6 +206,22 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
     expect(new Set(images).size).toBe(2);
   });
 
+  test.for([
+    ["between two deploys", async () => {}],
+    ["after an unfinished deploy", interruptHalfWay],
+  ] as const)("can undo a deploy if all unused images were pruned %s", async ([, prepare]) => {
+    site.write("web/release", "pruned");
+    await prepare();
+    for (const host of [second, third])
+      await hosts.docker(host, "image", "prune", "--all", "--force");
+
+    const output = await expectDeploy(0);
+
+    expect(findUndoTarget(output), output).toBe(secondRelease);
+    await expectRollback(0, secondRelease);
+    expect(await fetchReleases()).toEqual(["2", "2"]);
+  });
+
   test("names each host's release if one has missed a deploy, and rolls back to the named one", async () => {
     await composeOn(third, "stop web");
     site.edit(".env", /WEB_HOSTS=.*/, `WEB_HOSTS=${second}`);
