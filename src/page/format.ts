@@ -87,6 +87,31 @@ export function truncateMiddle(text: string, maxLength: number): string {
 }
 
 /**
+ * Omits whole words from the middle of a message, because its end often has the cause or the remedy.
+ * Only a message of which no word would remain is cut inside one.
+ */
+export function truncateWords(text: string, maxLength: number): string {
+  if (text.length <= maxLength) return text;
+  const words = text.trim().split(/\s+/);
+  const available = maxLength - " … ".length;
+  const head = takeWords(words, available * 0.6);
+  const rest = words.slice(head.length);
+  const tail = takeWords(rest.toReversed(), available - head.join(" ").length).toReversed();
+  if (head.length + tail.length === 0) return truncateMiddle(text, maxLength);
+  return [...head, ...(tail.length < rest.length ? ["…"] : []), ...tail].join(" ");
+}
+
+/** Returns the first words that fit into `maxLength`, with spaces between them. */
+function takeWords(words: readonly string[], maxLength: number): readonly string[] {
+  let length = 0;
+  for (const [index, word] of words.entries()) {
+    if (length + word.length > maxLength) return words.slice(0, index);
+    length += word.length + 1;
+  }
+  return words;
+}
+
+/**
  * Replaces control and bidirectional formatting characters with U+FFFD, so that a malicious name
  * cannot disrupt the display. Other format characters remain, because Persian, Indic scripts and emoji
  * need the zero-width joiner and non-joiner.
