@@ -27,7 +27,11 @@ export function MemberName({ name, maxLength }: { name: string; maxLength?: numb
 }
 
 /** Renders tags as buttons that search for members with the same tag. */
-export function TagButtons({ tags }: { tags: Readonly<Record<string, string>> }): JSX.Element[] {
+export function TagButtons(props: {
+  tags: Readonly<Record<string, string>>;
+  tabIndex?: number;
+}): JSX.Element[] {
+  const { tags, tabIndex } = props;
   const { searchFor } = usePageActions();
   return sortEntriesByKey(Object.entries(tags)).map(([key, value]) => {
     const search = (event: MouseEvent) => {
@@ -35,7 +39,7 @@ export function TagButtons({ tags }: { tags: Readonly<Record<string, string>> })
       searchFor(formatTagTerm(key, value));
     };
     return (
-      <button key={key} type="button" class="tag" tabIndex={-1} onClick={search}>
+      <button key={key} type="button" class="tag" tabIndex={tabIndex} onClick={search}>
         <span>{sanitizeText(key)}</span>
         {sanitizeText(value)}
       </button>

@@ -178,7 +178,8 @@ const Row = memo(function Row(props: RowProps): JSX.Element {
       <GridCell kind="rtt">{rtt !== undefined && <span>{formatElapsed(rtt)}</span>}</GridCell>
       <GridCell kind="last-ack">{lastAck}</GridCell>
       <GridCell kind="tags">
-        <TagButtons tags={otherTags} />
+        {/* The list is one tab stop. The keyboard reaches the tags in a member's details. */}
+        <TagButtons tags={otherTags} tabIndex={-1} />
       </GridCell>
     </div>
   );

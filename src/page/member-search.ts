@@ -25,8 +25,8 @@ export function isSearchActive({ text, statuses }: MemberSearch): boolean {
 
 /**
  * Returns a predicate for a search. A term like `role=web` or `team="web ops"` matches exactly that tag,
- * and `role=` any value of it. Any other term matches a substring of the name, the address or a tag,
- * in any case.
+ * and `role=` any value of it. It also matches a name that contains it. Any other term matches a
+ * substring of the name, the address or a tag, in any case.
  */
 export function createSearchFilter({ text, statuses }: MemberSearch): MemberPredicate {
   const terms = (text.match(termPattern) ?? []).map(parseTerm);
@@ -45,8 +45,12 @@ function parseTerm(term: string): MemberPredicate {
   const [, quotedKey, quotedValue = ""] = tagTermPattern.exec(term) ?? [];
   if (quotedKey === undefined) return createSubstringFilter(unquote(term).toLowerCase());
   const [key, value] = [unquote(quotedKey), unquote(quotedValue)];
-  if (quotedValue === "") return (member) => getMemberTag(member, key) !== undefined;
-  return (member) => getMemberTag(member, key) === value;
+  const hasTag: MemberPredicate =
+    quotedValue === ""
+      ? (member) => getMemberTag(member, key) !== undefined
+      : (member) => getMemberTag(member, key) === value;
+  const partOfName = `${key}=${value}`.toLowerCase();
+  return (member) => hasTag(member) || member.name.toLowerCase().includes(partOfName);
 }
 
 function createSubstringFilter(substring: string): MemberPredicate {

@@ -25,9 +25,13 @@ async function expectLegible(page: Page): Promise<void> {
 }
 
 /** Scrolls to an element, and returns whether it is then the topmost one at its centre. */
-function canBeSeen(element: Locator): Promise<boolean> {
+async function canBeSeen(element: Locator): Promise<boolean> {
+  await element.evaluate((target) => target.scrollIntoView({ block: "end" }));
+  return await isOnTop(element);
+}
+
+function isOnTop(element: Locator): Promise<boolean> {
   return element.evaluate((target) => {
-    target.scrollIntoView({ block: "end" });
     const { height, left, top, width } = target.getBoundingClientRect();
     return target.contains(document.elementFromPoint(left + width / 2, top + height / 2));
   });
@@ -103,4 +107,53 @@ describe.for([
       .evaluateAll((pools) => pools.map((pool) => pool.scrollWidth - pool.clientWidth));
     expect(overflows).toEqual([0, 0]);
   });
+});
+
+test.for([
+  { width: 800, height: 600 },
+  { width: 360, height: 640 },
+])("at $width pixels, a tap on a tag closes the sheet and shows the results", async (viewport) => {
+  const members = Array.from({ length: 60 }, (_, index) =>
+    createMemberInfo(`web-${index}`, { tags: { pair: String(index % 30) } }),
+  );
+  const agent = new ScriptedAgent(members);
+  agent.lb = createDegradedAgent().lb;
+  const page = await openScriptedPage(browser, agent, { viewport, hasTouch: true });
+  await page.getByRole("button", { name: "Groups" }).tap();
+  await page.tap('[data-member="web-59"]');
+
+  await page.tap(".details .tag");
+
+  await expect.poll(() => page.locator("[data-member]").count()).toBe(2);
+  for (const selector of ["[type=search]", '[data-member="web-29"]', '[data-member="web-59"]'])
+    await expect.poll(() => isOnTop(page.locator(selector)), { message: selector }).toBe(true);
+  await expect.poll(() => page.locator(".board:focus").count()).toBe(1);
+});
+
+test.for([320, 360, 412])("at %i pixels, the search box of Groups is usable", async (width) => {
+  const agent = new ScriptedAgent([
+    createMemberInfo("a", { tags: { role: "lb", availability_zone: "one" } }),
+    createMemberInfo("b", { tags: { role: "web", availability_zone: "two" } }),
+    createMemberInfo("c", { tags: { role: "web", availability_zone: "two" } }),
+  ]);
+  const page = await openScriptedPage(browser, agent, { viewport: { width, height: 640 } });
+  await page.getByRole("button", { name: "Groups" }).click();
+  await page.getByLabel("Group members by").waitFor();
+  expect((await page.locator("[type=search]").boundingBox()).width).toBeGreaterThanOrEqual(150);
+  await expectLegible(page);
+});
+
+test.for([621, 961, 1_024, 1_100])("at %i pixels, the list shows every column", async (width) => {
+  const lastAckedAt = new Date(Date.now() - 59 * 60_000).toISOString();
+  const web = createMemberInfo("web-1", { tags: { role: "web" }, lastAckedAt });
+  const agent = new ScriptedAgent([createMemberInfo("lb"), web]);
+  const page = await openScriptedPage(browser, agent, { viewport: { width, height: 768 } });
+  await page.getByRole("button", { name: "List" }).click();
+  await page.waitForSelector('.rows [data-member="web-1"]');
+  const list = await page.locator(".list").boundingBox();
+  for (const cell of await page.locator(".list .last-ack").all()) {
+    const { x, width: cellWidth } = await cell.boundingBox();
+    expect(x + cellWidth).toBeLessThan(list.x + list.width);
+  }
+  await expectLegible(page);
 });

@@ -36,6 +36,33 @@ test("a search for a tag, or a click on one, finds the members with exactly that
   expect(await page.inputValue("input[type=search]")).toBe('team="site ops"');
 });
 
+test("a name with an equals sign is found, as is a tag of the same form", async () => {
+  const agent = createAgent();
+  agent.setSilently(createMemberInfo("CN=db,team=site"));
+  const page = await openScriptedPage(browser, agent);
+  for (const [text, expected] of [
+    ["cn=", ["CN=db,team=site"]],
+    ["CN=db,team=site", ["CN=db,team=site"]],
+    ["team=site", ["CN=db,team=site", "old-web-1"]],
+  ] as const) {
+    await page.fill("input[type=search]", text);
+    await expect.poll(async () => (await listShown(page)).sort()).toEqual(expected);
+  }
+});
+
+test("Tab reaches each tag in a member's details, and Enter searches for it", async () => {
+  const page = await openScriptedPage(browser, createAgent());
+  await page.click('[data-member="web-1"]');
+  await page.locator(".details").getByRole("button", { name: "Close" }).focus();
+  for (const tag of ["roleweb", "teamsite ops"]) {
+    await page.keyboard.press("Tab");
+    expect(await page.textContent(":focus")).toBe(tag);
+  }
+  await page.keyboard.press("Enter");
+  await expect.poll(() => listShown(page)).toEqual(["web-1", "web-2"]);
+  expect(await page.locator(".details").count()).toBe(1);
+});
+
 test("a status filter stays visible when its last member recovers", async () => {
   const agent = createAgent();
   const web = agent.member("web-1");
