@@ -101,9 +101,9 @@ function ConnectionStatus({
           {connection.kind === "lost" && formatRetry(connection.retryAt - now)}
         </span>
       </span>
-      {connection.kind === "lost" && (
+      {(connection.kind === "lost" || connection.kind === "denied") && (
         <button type="button" class="quiet" onClick={onRetry}>
-          Retry
+          {connection.kind === "lost" ? "Retry" : "Sign in"}
         </button>
       )}
     </div>
