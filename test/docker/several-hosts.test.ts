@@ -209,8 +209,9 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
   test.for([
     ["between two deploys", async () => {}],
     ["after an unfinished deploy", interruptHalfWay],
-  ] as const)("can undo a deploy if all unused images were pruned %s", async ([, prepare]) => {
-    site.write("web/release", "pruned");
+  ] as const)("can undo a deploy if all unused images were pruned %s", async ([when, prepare]) => {
+    // The release is new to the hosts, so the deploy has to copy it.
+    site.write("web/release", `pruned ${when}`);
     await prepare();
     for (const host of [second, third])
       await hosts.docker(host, "image", "prune", "--all", "--force");
