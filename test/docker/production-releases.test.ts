@@ -43,7 +43,7 @@ describe("the watch", options, () => {
 
     for (const release of ["errors", "cut-off"]) {
       site.write("web/release", release);
-      const { output, status } = await site.deploy({ WATCH_TIME: "5" });
+      const { output, status } = await site.deploy({ START_TIMEOUT: forever, WATCH_TIME: "5" });
       expect(status, output).toBe(1);
       expect(output).toMatch(
         /the new servers failed [1-9]\d* of \d+ requests, and the others 0 of/,
@@ -55,7 +55,7 @@ describe("the watch", options, () => {
 
     for (const id of old) await docker("exec", id, "touch", "/tmp/outage");
     site.write("web/release", "errors");
-    const { output, status } = await site.deploy({ WATCH_TIME: "5" });
+    const { output, status } = await site.deploy({ START_TIMEOUT: forever, WATCH_TIME: "5" });
     expect(status, output).toBe(0);
     expect(output).toMatch(/failed [1-9]\d* of \d+ requests, and the others [1-9]/);
     expect(output).not.toContain("too little traffic");

@@ -118,7 +118,10 @@ describe("a rollback", { timeout: 2 * buildTimeout }, () => {
     const failing = await deployRelease(site, "2");
     startLoad({ target: siteAddress, rate: 20, clients: { fresh: 4 } });
 
-    const { output, status } = await site.rollBack(failing, { WATCH_TIME: "5" });
+    const { output, status } = await site.rollBack(failing, {
+      START_TIMEOUT: "86400",
+      WATCH_TIME: "5",
+    });
 
     expect(status, output).toBe(1);
     expect(output).toContain("nothing was deployed: the new servers failed far more requests");

@@ -265,6 +265,7 @@ describe("the deploy after an interrupted one", options, () => {
     const traffic = await startLongRequests(old);
     site.write("web/release", "2");
     const first = site.startDeploy();
+    await first.waitFor("stops containers", () => first.stdout.includes("Draining"), buildTimeout);
     for (const id of old) await waitForLog(id, "waiting for load balancers");
     signalGroup(first.pid, "SIGINT");
     expect(await first.exited).toBe(2);

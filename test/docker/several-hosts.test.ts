@@ -245,7 +245,7 @@ describe.runIf(canRun)("the site on several hosts", { timeout: 2 * buildTimeout 
     startLoad({ target: { host: first, port: 8000 }, rate: 20, clients: { fresh: 4 } });
     site.write("web/release", "errors");
 
-    const output = await expectDeploy(1, { WATCH_TIME: "5" });
+    const output = await expectDeploy(1, { START_TIMEOUT: forever, WATCH_TIME: "5" });
 
     expect(output).toMatch(/the new servers failed [1-9]\d* of \d+ requests, and the others 0 of/);
     expect(output).toContain(`the deploy stopped: ${second}: the new servers failed far more`);
