@@ -1,16 +1,8 @@
 import { OperatorError } from "../../base/errors.js";
-import type { StructuredLogger } from "../../base/log.js";
 import type { Instant } from "../../base/units.js";
-import type { HealthCheckTransport, runHealthCheck } from "../health-check.js";
 import type { DesiredPool, DesiredState, StaticServer } from "../model/desired-state.js";
-import type {
-  FileRouting,
-  LiveServer,
-  ProxyObservation,
-  ProxyPlan,
-  RuntimeStep,
-} from "../model/live-state.js";
-import type { StateStore } from "../model/state-store.js";
+import type { FileRouting, ProxyObservation, ProxyPlan, RuntimeStep } from "../model/live-state.js";
+import type { ObservedProxy } from "../observed-proxy.js";
 
 /**
  * Thrown when the proxy itself rejects the configuration file on reload. This is the only error
@@ -33,18 +25,6 @@ export class ProxyBusyError extends OperatorError {}
  */
 export class RuntimeFallbackError extends OperatorError {}
 
-/** The outcome of closing the connections to a server at the end of its drain. */
-export interface CloseResult {
-  /** The number of connections to the server that were closed, or undefined if that is its `inUse`. */
-  readonly closed: number | undefined;
-  /** Set if a request for the server is left queued or in flight. The drain is then not confirmed. */
-  readonly failure?: string | undefined;
-  /** Set if the drain has ended although the proxy may still send the server a request. */
-  readonly warning?: string | undefined;
-  /** True if nothing was closed yet, because the proxy may still retry requests on another server. */
-  readonly isPostponed?: boolean;
-}
-
 /**
  * Driver for one kind of proxy and one configuration file. It encapsulates all differences between
  * HAProxy, nginx and other proxies.
@@ -59,23 +39,7 @@ export interface CloseResult {
  * A configured pool that is missing from `desired.pools` is left untouched, both in the file and in
  * the running proxy.
  */
-export interface ProxyDriver {
-  /**
-   * Returns the proxy's live state. An unreachable proxy is reported in the result and never
-   * throws. If `only` is "process", the servers may be omitted. The `settled` pools may be
-   * skipped; see {@link ProxyObservation.skippedPools}.
-   */
-  observe(only?: "process", settled?: ReadonlySet<string>): Promise<ProxyObservation>;
-
-  /**
-   * Returns the transport that the proxy uses for a pool, based on the latest observation. Plain
-   * TCP is assumed if the driver lacks this method.
-   */
-  checkTransport?(pool: string): HealthCheckTransport;
-
-  /** Replaces the standard health check, for a proxy whose transport cannot be known. */
-  readonly checkHealth?: typeof runHealthCheck;
-
+export interface ProxyDriver extends ObservedProxy {
   /**
    * Renders the complete configuration file, so that a proxy that starts from it has the desired
    * state. `current` is the text on disk, or undefined if the file does not exist. Throws
@@ -133,13 +97,6 @@ export interface ProxyDriver {
   perform?(steps: readonly RuntimeStep[]): Promise<void>;
 
   /**
-   * Closes the proxy's connections to a server that is out of rotation, including those of old
-   * workers. Unless that fails or is postponed, later observations no longer list them. Throws
-   * OperatorError if the proxy is unreachable.
-   */
-  closeConnections(server: LiveServer): Promise<CloseResult>;
-
-  /**
    * Waits until the other files that a reload of `text` writes can be written. Drains go on during
    * this wait, but not during the reload. Never throws.
    */
@@ -156,9 +113,14 @@ export interface ProxyDriver {
   reload(desired: DesiredState, text: string): Promise<void>;
 }
 
-/** Dependencies that every proxy driver receives. */
-export interface ProxyDriverDeps {
-  readonly log: StructuredLogger;
-  now(): Instant;
-  readonly stateStore: StateStore;
-}
+/** The driver's methods that do no I/O. `perform` and `prepareReload` are only tested for presence. */
+export type ProxyPlanner = Pick<
+  ProxyDriver,
+  | "checkTransport"
+  | "listStaticServers"
+  | "perform"
+  | "plan"
+  | "prepareReload"
+  | "readRouting"
+  | "shape"
+>;

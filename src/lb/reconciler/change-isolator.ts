@@ -4,6 +4,7 @@ import { ignoreOperatorError, OperatorError } from "../../base/errors.js";
 import * as json from "../../base/json/json-schema.js";
 import { type BackoffRange, computeBackoff } from "../../base/time/backoff.js";
 import { type Instant, type Millis, minutes } from "../../base/units.js";
+import type { ProxyPlanner } from "../drivers/proxy-driver.js";
 import type { DesiredState } from "../model/desired-state.js";
 import type { LiveServer } from "../model/live-state.js";
 import { formatErrorLine, sanitizeLine } from "../model/validation.js";
@@ -19,7 +20,7 @@ import {
   serializeRouting,
 } from "../policy/state-changes.js";
 import type { Coroutine } from "./coroutine.js";
-import type { ReconcilerContext } from "./reconcile-run.js";
+import type { BalancerContext } from "./reconcile-run.js";
 
 // A proxy accepts or rejects its config as a whole, so one bad server, service or host would block
 // every other change. The isolator remembers the state that the proxy last accepted. When a config
@@ -75,7 +76,8 @@ export interface SelectedConfig {
 
 /** Finds the changes that the proxy rejects, and leaves them out of the desired state. */
 export class ChangeIsolator {
-  readonly #ctx: ReconcilerContext;
+  readonly #ctx: BalancerContext;
+  readonly #proxy: ProxyPlanner;
   readonly #exclusivePools: ReadonlySet<string>;
   readonly #failures = new Map<string, number>();
   #accepted: Routing | undefined;
@@ -86,9 +88,10 @@ export class ChangeIsolator {
   /** The results of {@link apply}, whose callers rely on identity to detect an unchanged state. */
   #cache = new WeakMap<DesiredState, DesiredState>();
 
-  constructor(ctx: ReconcilerContext) {
+  constructor(ctx: BalancerContext, proxy: ProxyPlanner) {
     const { config, stateStore } = ctx;
     this.#ctx = ctx;
+    this.#proxy = proxy;
     this.#exclusivePools = new Set(
       config.pools.filter(({ exclusive }) => exclusive).map(({ name }) => name),
     );
@@ -116,7 +119,7 @@ export class ChangeIsolator {
     if (cached !== undefined) return cached;
     const diff = this.#diff(desired);
     const groups = this.#listCurrentGroups(diff);
-    const hasRuntimeApi = this.#ctx.proxy.perform !== undefined;
+    const hasRuntimeApi = this.#proxy.perform !== undefined;
     const omitted = groups
       .flatMap(({ changes }) => changes)
       .filter(
@@ -192,7 +195,7 @@ export class ChangeIsolator {
       const [before, after] = diff.findServers(change).map((each) => each?.admission === "ready");
       return before !== after && after === ready.has(`${change.pool} ${change.id}`);
     };
-    const hasRuntimeApi = this.#ctx.proxy.perform !== undefined && live.length > 0;
+    const hasRuntimeApi = this.#proxy.perform !== undefined && live.length > 0;
     const suspects = this.#listSuspects(state).filter((each) => !(hasRuntimeApi && isLive(each)));
     if (suspects.length === 0) {
       this.#releaseAll();

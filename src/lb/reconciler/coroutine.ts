@@ -1,6 +1,10 @@
-import type { CloseResult } from "../drivers/proxy-driver.js";
 import type { DesiredState } from "../model/desired-state.js";
-import type { LiveServer, ProxyObservation, RuntimeStep } from "../model/live-state.js";
+import type {
+  CloseResult,
+  LiveServer,
+  ProxyObservation,
+  RuntimeStep,
+} from "../model/live-state.js";
 import type { HealthCheckTarget } from "../policy/decision.js";
 
 /**

@@ -1,5 +1,6 @@
 import { OperatorError } from "../../base/errors.js";
 import type { Instant, Millis } from "../../base/units.js";
+import type { ProxyPlanner } from "../drivers/proxy-driver.js";
 import { ConfigRejectedError, RuntimeFallbackError } from "../drivers/proxy-driver.js";
 import type { ReconcilePreview } from "../host.js";
 import type { DesiredState } from "../model/desired-state.js";
@@ -16,11 +17,11 @@ import { type Coroutine, runBalancerTask } from "./coroutine.js";
 import { ManagedConfigFile } from "./managed-file.js";
 import { ProxyObserver } from "./proxy-observer.js";
 import {
+  type BalancerContext,
   operatorCause,
   periodicCause,
   type ReconcileRecorder,
   type ReconcileResult,
-  type ReconcilerContext,
 } from "./reconcile-run.js";
 import type { Reconciler } from "./reconciler.js";
 import { Reloader } from "./reloader.js";
@@ -52,7 +53,8 @@ export class FileReconciler implements Reconciler {
   readonly file: ManagedConfigFile;
   readonly observer: ProxyObserver;
   readonly omittedServers = 0;
-  readonly #ctx: ReconcilerContext;
+  readonly #ctx: BalancerContext;
+  readonly #proxy: ProxyPlanner;
   readonly #initial: InitialFiles | undefined;
   readonly #updater: RuntimeUpdater;
   readonly #reloader: Reloader;
@@ -61,13 +63,14 @@ export class FileReconciler implements Reconciler {
   #lastNoOpInputs: readonly unknown[] = [];
   #hasDrifted = false;
 
-  constructor(ctx: ReconcilerContext, initial?: InitialFiles) {
+  constructor(ctx: BalancerContext, proxy: ProxyPlanner, initial?: InitialFiles) {
     this.#ctx = ctx;
+    this.#proxy = proxy;
     this.#initial = initial;
-    this.file = new ManagedConfigFile(ctx);
+    this.file = new ManagedConfigFile(ctx, proxy);
     this.observer = new ProxyObserver(ctx);
-    this.#updater = new RuntimeUpdater(ctx, this.file, this.observer);
-    this.#reloader = new Reloader(ctx, this.file, this.#updater);
+    this.#updater = new RuntimeUpdater(ctx, proxy, this.file, this.observer);
+    this.#reloader = new Reloader(ctx, proxy, this.file, this.#updater);
   }
 
   get effectiveDesired(): DesiredState {
@@ -111,7 +114,7 @@ export class FileReconciler implements Reconciler {
   }
 
   canCheck(pool: string): boolean {
-    return this.#ctx.proxy.checkTransport?.(pool).protocol !== "udp";
+    return this.#proxy.checkTransport?.(pool).protocol !== "udp";
   }
 
   readServedRouting(): FileRouting {

@@ -1,6 +1,5 @@
 import type { Instant, Millis } from "../../base/units.js";
 import type { BalancerConfig } from "../config/config.js";
-import type { ProxyDriver } from "../drivers/proxy-driver.js";
 import type { LoadBalancerDeps } from "../host.js";
 import type { DesiredState } from "../model/desired-state.js";
 import type { ProxyPlan, RuntimeStep } from "../model/live-state.js";
@@ -30,21 +29,6 @@ export interface BalancerContext {
   readonly execute: TaskExecutor;
   /** The latest desired state. Every decision replaces it, even during a reconciliation. */
   desired: DesiredState;
-}
-
-/** The context of a balancer that manages a config file. */
-export interface ReconcilerContext extends BalancerContext {
-  /** The driver's methods that do no I/O. `perform` is only tested for presence. */
-  readonly proxy: Pick<
-    ProxyDriver,
-    | "checkTransport"
-    | "listStaticServers"
-    | "perform"
-    | "plan"
-    | "prepareReload"
-    | "readRouting"
-    | "shape"
-  >;
 }
 
 interface PostponedReload extends ReloadDelay {

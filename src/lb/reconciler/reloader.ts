@@ -1,5 +1,6 @@
 import { OperatorError } from "../../base/errors.js";
 import { type Millis, seconds } from "../../base/units.js";
+import type { ProxyPlanner } from "../drivers/proxy-driver.js";
 import { ConfigRejectedError, ProxyBusyError } from "../drivers/proxy-driver.js";
 import {
   type DesiredState,
@@ -9,7 +10,7 @@ import {
 import { formatErrorLine } from "../model/validation.js";
 import { type Coroutine, runBalancerTask } from "./coroutine.js";
 import type { ManagedConfigFile } from "./managed-file.js";
-import type { ReconcileRecorder, ReconcileResult, ReconcilerContext } from "./reconcile-run.js";
+import type { BalancerContext, ReconcileRecorder, ReconcileResult } from "./reconcile-run.js";
 import type { ReloadDelay } from "./reload-throttle.js";
 import type { RuntimeUpdateResult, RuntimeUpdater } from "./runtime-updater.js";
 
@@ -21,7 +22,8 @@ const driverWaitPollInterval: Millis = 250;
 
 /** Reloads the proxy when the throttle allows it, and rolls back a file that the proxy rejects. */
 export class Reloader {
-  readonly #ctx: ReconcilerContext;
+  readonly #ctx: BalancerContext;
+  readonly #proxy: ProxyPlanner;
   readonly #file: ManagedConfigFile;
   readonly #updater: RuntimeUpdater;
   /** The error of the last reload, until a reload succeeds or is no longer needed. */
@@ -29,8 +31,14 @@ export class Reloader {
   /** The next step of an unfinished rollback. */
   #pendingRollbackStep: "restore" | "reload" | undefined;
 
-  constructor(ctx: ReconcilerContext, file: ManagedConfigFile, updater: RuntimeUpdater) {
+  constructor(
+    ctx: BalancerContext,
+    proxy: ProxyPlanner,
+    file: ManagedConfigFile,
+    updater: RuntimeUpdater,
+  ) {
     this.#ctx = ctx;
+    this.#proxy = proxy;
     this.#file = file;
     this.#updater = updater;
   }
@@ -52,20 +60,20 @@ export class Reloader {
       action: `reload: ${reason}`,
       error: this.#lastError,
     } as const;
-    const { config, counters, proxy, host } = this.#ctx;
+    const { config, counters, host } = this.#ctx;
     const delay = this.#findDelay(update, desired);
     if (delay !== undefined) return { ...waiting, ...delay, recheckAfter };
     // Another program may have written the file, in which case it has not been validated yet.
     this.#file.validator.throwIfRejected(text);
     yield* this.#file.validator.validate(text, this.#file.text);
-    if (proxy.prepareReload !== undefined) yield* runBalancerTask("prepare", text);
+    if (this.#proxy.prepareReload !== undefined) yield* runBalancerTask("prepare", text);
     if (this.#ctx.state.isObsolete) return undefined;
     run.recordReload(reason);
     host.log.info({ balancer: config.name, reason }, "reloading proxy");
     try {
       // Only a proxy with a runtime API can carry newer removals over into its new process. Any
       // other proxy serves exactly what the file says.
-      yield* this.#updater.reload(proxy.perform === undefined ? desired : update.goal, text);
+      yield* this.#updater.reload(this.#proxy.perform === undefined ? desired : update.goal, text);
       counters.reloads += 1;
       this.#lastError = undefined;
       return undefined;

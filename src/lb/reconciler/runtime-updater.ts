@@ -1,6 +1,7 @@
 import { getServerKey } from "../../base/cluster/pool-handlers.js";
 import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import type { Instant, Millis } from "../../base/units.js";
+import type { ProxyPlanner } from "../drivers/proxy-driver.js";
 import { ProxyBusyError, RuntimeFallbackError } from "../drivers/proxy-driver.js";
 import {
   type DesiredState,
@@ -12,7 +13,7 @@ import { ConnectionCloser } from "./connection-closer.js";
 import { type Coroutine, Mutex, runBalancerTask } from "./coroutine.js";
 import type { ManagedConfigFile } from "./managed-file.js";
 import type { ProxyObserver } from "./proxy-observer.js";
-import type { ReconcileRecorder, ReconcilerContext } from "./reconcile-run.js";
+import type { BalancerContext, ReconcileRecorder } from "./reconcile-run.js";
 import { SettledPools } from "./settled-pools.js";
 
 /** The result of one observe, plan and apply cycle. */
@@ -33,15 +34,22 @@ export class RuntimeUpdater {
   readonly settledPools = new SettledPools();
   readonly #observer: ProxyObserver;
   readonly #closer: ConnectionCloser;
-  readonly #ctx: ReconcilerContext;
+  readonly #ctx: BalancerContext;
+  readonly #proxy: ProxyPlanner;
   readonly #file: ManagedConfigFile;
   readonly #mutex = new Mutex();
   #process: string | undefined;
   /** Version of the desired state for which {@link evictDeadServers} last ran. */
   #evictedVersion: string | undefined;
 
-  constructor(ctx: ReconcilerContext, file: ManagedConfigFile, observer: ProxyObserver) {
+  constructor(
+    ctx: BalancerContext,
+    proxy: ProxyPlanner,
+    file: ManagedConfigFile,
+    observer: ProxyObserver,
+  ) {
     this.#ctx = ctx;
+    this.#proxy = proxy;
     this.#file = file;
     this.#observer = observer;
     this.#closer = new ConnectionCloser(ctx, this.#observer.drainTracker);
@@ -154,19 +162,19 @@ export class RuntimeUpdater {
    * by which a drain deadline needs the removal, which is infinite if there is no such deadline.
    */
   findRemovalDeadline(desired = this.#file.effectiveDesired()): Instant | undefined {
-    const { deadlines, host, proxy } = this.#ctx;
+    const { deadlines, host } = this.#ctx;
     // Without a runtime API, `drain` only describes a server that old workers still have
     // connections to.
     const nodes = this.#observer.drainTracker.listPendingRemovals(
       desired,
-      proxy.perform !== undefined,
+      this.#proxy.perform !== undefined,
     );
     if (desired.frozen || nodes.length === 0) return undefined;
     return deadlines.removeBy(host.now(), nodes);
   }
 
   plan(desired: DesiredState, text: string, observed: ProxyObservation): ProxyPlan {
-    const plan = this.#ctx.proxy.plan(this.#ctx.host.now(), desired, text, observed);
+    const plan = this.#proxy.plan(this.#ctx.host.now(), desired, text, observed);
     this.settledPools.recordPlan(plan);
     return plan;
   }

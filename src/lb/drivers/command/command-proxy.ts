@@ -12,7 +12,8 @@ import {
   type ProxyObservation,
 } from "../../model/live-state.js";
 import { computeShortHash } from "../../model/text-hash.js";
-import { ConfigRejectedError, type ProxyDriver, type ProxyDriverDeps } from "../proxy-driver.js";
+import type { ProxyDeps } from "../../observed-proxy.js";
+import { ConfigRejectedError, type ProxyDriver } from "../proxy-driver.js";
 import { planReload, storedServers, toLiveServers } from "../shared/loaded-servers.js";
 import { selectCloseScope } from "../shared/removed-servers.js";
 import { runProgram } from "../shared/run-program.js";
@@ -47,7 +48,7 @@ const storedLoad = object({ version: string, servers: storedServers });
 export function createGenericProxyDriver(
   config: BalancerConfig,
   command: GenericProxyConfig,
-  deps: ProxyDriverDeps,
+  deps: ProxyDeps,
 ): ProxyDriver {
   const { checkTimeout, file, reloadTimeout, template } = config;
   const { check, confirm, reload } = command;

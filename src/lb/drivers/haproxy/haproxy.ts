@@ -18,6 +18,7 @@ import {
   listOfflinePools,
   type StaticServer,
 } from "../../model/desired-state.js";
+import type { CloseResult } from "../../model/live-state.js";
 import {
   createFailedObservation,
   type FileRouting,
@@ -26,13 +27,8 @@ import {
   type ProxyPlan,
   type RuntimeStep,
 } from "../../model/live-state.js";
-import {
-  type CloseResult,
-  ProxyBusyError,
-  type ProxyDriver,
-  type ProxyDriverDeps,
-  RuntimeFallbackError,
-} from "../proxy-driver.js";
+import type { ProxyDeps } from "../../observed-proxy.js";
+import { ProxyBusyError, type ProxyDriver, RuntimeFallbackError } from "../proxy-driver.js";
 import { waitUntilIdle } from "../shared/master-signals.js";
 import { isExclusivePool, selectCloseScope } from "../shared/removed-servers.js";
 import { isHandWritten, listBlockEntries } from "./blocks/block-entries.js";
@@ -76,7 +72,7 @@ const stateFileWait: Millis = 250;
 export class HaproxyDriver implements ProxyDriver {
   readonly #config: BalancerConfig;
   readonly #settings: HaproxyConfig;
-  readonly #deps: ProxyDriverDeps;
+  readonly #deps: ProxyDeps;
   readonly #file: CachedFile;
   readonly #launchWatcher: HaproxyLaunchWatcher;
   readonly #endpoints: HaproxyEndpoints;
@@ -105,7 +101,7 @@ export class HaproxyDriver implements ProxyDriver {
   #process = "";
   #version = "";
 
-  constructor(config: BalancerConfig, settings: HaproxyConfig, deps: ProxyDriverDeps) {
+  constructor(config: BalancerConfig, settings: HaproxyConfig, deps: ProxyDeps) {
     const { log, now, stateStore } = deps;
     this.#config = config;
     this.#settings = settings;

@@ -8,6 +8,7 @@ import { CachedFile } from "../../file/disk.js";
 import { rejectStaleMount } from "../../file/file-mounts.js";
 import { type HealthCheckTransport, plainTcpTransport } from "../../health-check.js";
 import type { DesiredPool, DesiredState, StaticServer } from "../../model/desired-state.js";
+import type { CloseResult } from "../../model/live-state.js";
 import {
   compareByPoolAndName,
   createFailedObservation,
@@ -17,12 +18,8 @@ import {
   type ProxyPlan,
 } from "../../model/live-state.js";
 import { computeShortHash } from "../../model/text-hash.js";
-import {
-  type CloseResult,
-  ProxyBusyError,
-  type ProxyDriver,
-  type ProxyDriverDeps,
-} from "../proxy-driver.js";
+import type { ProxyDeps } from "../../observed-proxy.js";
+import { ProxyBusyError, type ProxyDriver } from "../proxy-driver.js";
 import { planReload, toLiveServers } from "../shared/loaded-servers.js";
 import { defersSignal, ReloadSignTimer, waitUntilIdle } from "../shared/master-signals.js";
 import {
@@ -85,7 +82,7 @@ export class NginxDriver implements ProxyDriver {
   /** Whether the config lacked {@link emptyServiceRule} at the last render, which has been logged. */
   #lacksEmptyServiceRule = false;
 
-  constructor(config: BalancerConfig, nginx: NginxConfig, deps: ProxyDriverDeps) {
+  constructor(config: BalancerConfig, nginx: NginxConfig, deps: ProxyDeps) {
     const { file, checkTimeout: timeout } = config;
     this.#config = config;
     this.#nginx = nginx;

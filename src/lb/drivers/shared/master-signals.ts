@@ -7,7 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type Instant, type Millis, seconds } from "../../../base/units.js";
 import { isInMask, readProcStatusBitmask } from "../../../system/processes/processes.js";
 import type { BalancerConfig } from "../../config/config.js";
-import type { ProxyDriverDeps } from "../proxy-driver.js";
+import type { ProxyDeps } from "../../observed-proxy.js";
 
 const pollInterval: Millis = 10;
 
@@ -41,10 +41,10 @@ export async function waitUntilIdle(
 /** Limits how long an indirect sign of a reload can hold up reloads and confirmations. */
 export class ReloadSignTimer {
   readonly #config: BalancerConfig;
-  readonly #deps: Pick<ProxyDriverDeps, "log" | "now">;
+  readonly #deps: Pick<ProxyDeps, "log" | "now">;
   #sign: { readonly workers: string; readonly since: Instant; hasExpired: boolean } | undefined;
 
-  constructor(config: BalancerConfig, deps: Pick<ProxyDriverDeps, "log" | "now">) {
+  constructor(config: BalancerConfig, deps: Pick<ProxyDeps, "log" | "now">) {
     this.#config = config;
     this.#deps = deps;
   }

@@ -15,7 +15,7 @@ import type {
 } from "../../../model/desired-state.js";
 import type { LiveServer } from "../../../model/live-state.js";
 import { computeShortHash, hashText } from "../../../model/text-hash.js";
-import type { ProxyDriverDeps } from "../../proxy-driver.js";
+import type { ProxyDeps } from "../../../observed-proxy.js";
 import { PoolScaler } from "../../shared/pool-scaler.js";
 import { findPoolLocation, type HaproxyConfigCache } from "../config/config-cache.js";
 import {
@@ -33,7 +33,7 @@ import { type PoolBlockRequest, renderPoolBlock } from "./pool-block.js";
 import { replaceServiceBlocks, requireServiceBlocks } from "./service-blocks.js";
 import { resolveServerOptions } from "./shared-options.js";
 
-interface RendererDeps extends Pick<ProxyDriverDeps, "log" | "stateStore"> {
+interface RendererDeps extends Pick<ProxyDeps, "log" | "stateStore"> {
   readonly configs: HaproxyConfigCache;
   readonly modes: Pick<LineModeSelector, "select" | "findKept">;
 }

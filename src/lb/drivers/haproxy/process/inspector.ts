@@ -8,7 +8,7 @@ import { seconds } from "../../../../base/units.js";
 import { readInnerPid } from "../../../../system/processes/namespaces.js";
 import { readProcessStartTime } from "../../../../system/processes/processes.js";
 import type { BalancerConfig } from "../../../config/config.js";
-import type { ProxyDriverDeps } from "../../proxy-driver.js";
+import type { ProxyDeps } from "../../../observed-proxy.js";
 import { defersSignal, ReloadSignTimer } from "../../shared/master-signals.js";
 import { isExclusivePool } from "../../shared/removed-servers.js";
 import type { ParsedHaproxyConfig } from "../config/parsed-config.js";
@@ -30,7 +30,7 @@ import { type LoadTime, parseLoadTime } from "./loaded-config.js";
 import { HaproxyOldWorkers } from "./old-workers.js";
 import { findMaster, listWorkers } from "./process-table.js";
 
-interface InspectorDeps extends Pick<ProxyDriverDeps, "log" | "now"> {
+interface InspectorDeps extends Pick<ProxyDeps, "log" | "now"> {
   readonly balancer: BalancerConfig;
   readonly endpoints: HaproxyEndpoints;
   readonly launchWatcher: Pick<HaproxyLaunchWatcher, "launch" | "noteServingProcess">;

@@ -17,7 +17,8 @@ import {
   readProcessStartTime,
 } from "../../../../system/processes/processes.js";
 import type { BalancerConfig } from "../../../config/config.js";
-import { ConfigRejectedError, ProxyBusyError, type ProxyDriverDeps } from "../../proxy-driver.js";
+import type { ProxyDeps } from "../../../observed-proxy.js";
+import { ConfigRejectedError, ProxyBusyError } from "../../proxy-driver.js";
 import { defersSignal } from "../../shared/master-signals.js";
 import { signalMaster } from "../../shared/process-locator.js";
 import { listSectionServers } from "../config/declared-servers.js";
@@ -41,7 +42,7 @@ import {
   writeServerStateFile,
 } from "./server-state-file.js";
 
-interface ReloaderDeps extends Pick<ProxyDriverDeps, "log" | "now"> {
+interface ReloaderDeps extends Pick<ProxyDeps, "log" | "now"> {
   readonly config: BalancerConfig;
   readonly endpoints: HaproxyEndpoints;
 }
