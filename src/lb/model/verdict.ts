@@ -74,8 +74,8 @@ export interface ServerFacts {
   readonly isUnverified?: boolean;
   /** Whether the server is not expected to get requests, because another server is the primary. */
   readonly isStandby?: boolean;
-  /** Whether `live` is only what the handlers have done. The proxy may have earlier servers too. */
-  readonly isHandlerPool?: boolean;
+  /** Why a wanted server is missing from `live`, if the kind of balancer says more about that. */
+  readonly notAddedReason?: string | undefined;
 }
 
 /** Describes the causes that are not routine, or whose names are not self-explanatory. */
@@ -196,12 +196,11 @@ export function explainDelay(
 function judgeWantedServer(
   desired: WantedServer,
   live: readonly RunningServer[],
-  { isApplied, isHandlerPool, isStandby, isUnverified, mayBeRemoved }: ServerFacts,
+  { isApplied, isStandby, isUnverified, mayBeRemoved, notAddedReason }: ServerFacts,
 ): Judgement {
   const address = formatHostPort(desired.ip, desired.port);
   const loaded = live.find(({ state }) => state === "ready");
-  if (loaded === undefined)
-    return pending(isHandlerPool ? "the handlers have not added it yet" : "not in rotation yet");
+  if (loaded === undefined) return pending(notAddedReason ?? "not in rotation yet");
   if (mayBeRemoved && !loaded.isStatic) return pending("an earlier removal is still in progress");
   if (!loaded.up) {
     const reason = `the proxy's health check for ${address} is failing`;

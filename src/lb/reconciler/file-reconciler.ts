@@ -23,7 +23,7 @@ import {
   type ReconcileRecorder,
   type ReconcileResult,
 } from "./reconcile-run.js";
-import type { Reconciler } from "./reconciler.js";
+import type { FileManager, Reconciler } from "./reconciler.js";
 import { Reloader } from "./reloader.js";
 import { RuntimeUpdater } from "./runtime-updater.js";
 
@@ -48,11 +48,10 @@ interface InitialFiles {
  * Reconciles one proxy with the desired state as a transaction: it writes the file, updates the
  * proxy, verifies the result and rolls back on failure.
  */
-export class FileReconciler implements Reconciler {
-  readonly closesRequests = true;
+export class FileReconciler implements Reconciler, FileManager {
+  readonly fileManager: FileManager = this;
   readonly file: ManagedConfigFile;
   readonly observer: ProxyObserver;
-  readonly omittedServers = 0;
   readonly #ctx: BalancerContext;
   readonly #proxy: ProxyPlanner;
   readonly #initial: InitialFiles | undefined;
@@ -97,11 +96,6 @@ export class FileReconciler implements Reconciler {
   get nextTrialAt(): Instant {
     return this.file.isolator.nextTrialAt;
   }
-
-  // This reconciler works only when the loop calls it, so it needs none of these notifications.
-  attach(): void {}
-  onResume(): void {}
-  onDrainRequest(): void {}
 
   clearFailures(): void {
     this.#ctx.throttle.resetBackoff();

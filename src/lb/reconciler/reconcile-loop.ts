@@ -169,7 +169,7 @@ export class ReconcileLoop {
     const finish = (result: ReconcileResult): void => {
       const now = host.now();
       const hasFailed = result.kind === "failed";
-      const isRemovalPending = hasFailed && this.reconciler.isRemovalPending;
+      const isRemovalPending = hasFailed && this.reconciler.fileManager?.isRemovalPending === true;
       this.#ctx.throttle.onRunEnd(now, !hasFailed, isRemovalPending);
       this.#resyncAt = now + config.interval;
       this.#driftCheckAt = now + config.watchInterval;
@@ -238,7 +238,8 @@ export class ReconcileLoop {
 
   /** When to try a change that was left out. Any other result than "confirmed" has its own timer. */
   get #trialAt(): Instant {
-    return this.result?.kind === "confirmed" ? this.reconciler.nextTrialAt : noDeadline;
+    if (this.result?.kind !== "confirmed") return noDeadline;
+    return this.reconciler.fileManager?.nextTrialAt ?? noDeadline;
   }
 
   /** Starts the most urgent job that is due. */
@@ -284,13 +285,14 @@ export class ReconcileLoop {
   #checkDrift(now: Instant): void {
     this.#driftCheckAt = now + this.#shared.config.watchInterval;
     if (this.running.has("drift-check")) return;
-    const { fileText: textBefore, observer } = this.reconciler;
+    const { fileManager, observer } = this.reconciler;
+    const textBefore = fileManager?.fileText;
     const before = observer.observed;
     this.#start("drift-check", this.reconciler.detectDrift(), (drift) => {
       const { observed } = observer;
       const hasRecovered = before?.error !== undefined && observed?.error === undefined;
       const isReloaded = observed?.error === undefined && observed?.process !== before?.process;
-      const isEdited = this.reconciler.fileText !== textBefore;
+      const isEdited = fileManager?.fileText !== textBefore;
       if (hasRecovered) this.requestReconcile("proxy reachable again");
       else if (getResultError(this.result) === null) {
         if (drift !== undefined) this.requestReconcile(`drift: ${drift}`);

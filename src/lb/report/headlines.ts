@@ -1,4 +1,5 @@
 import { pluralize } from "../../base/text/format-text.js";
+import { getBalancerTraits } from "../model/balancer-traits.js";
 import { isPossibleOutage, type ServiceState, serviceStates } from "../model/service-health.js";
 import type { BalancerStatus, ServiceHealth } from "./status.js";
 
@@ -20,9 +21,6 @@ type NamedService = ServiceHealth & { readonly pool: string };
 
 /** Maximum number of members that a headline names. */
 const maxNamedMembers = 3;
-
-/** gossipd knows only that the handlers have succeeded. */
-const uncheckedProxyNote = "the proxy itself is not checked";
 
 /**
  * Returns a headline for each of a balancer's services that is not healthy, worst first, or else one
@@ -110,7 +108,8 @@ function describeService(service: NamedService, balancer: BalancerStatus): Traff
   const { cause: detail, nodeCount, nodes, state } = service;
   const { counters, kind, ok } = balancer;
   // Until a script has succeeded, the proxy may have servers in rotation from before the start.
-  const isListUnknown = state === "unused" && kind === "handlers" && counters.reloads === 0;
+  const isListUnknown =
+    state === "unused" && !getBalancerTraits(kind).knowsProxy && counters.reloads === 0;
   const predicate = isListUnknown ? "has no ready server yet" : describeServiceState(service);
   const summary = `${formatSubject(service)} ${predicate}`;
   const headline = { state, summary, detail, nodes, nodeCount };
@@ -141,13 +140,13 @@ function describeHealthy(
       : `${countServices(others + 1, balancer)} have servers in rotation`;
   const headline = { state: "healthy", summary, nodes: [], nodeCount: 0 } as const;
   if (ok && condition !== "paused")
-    return { ...headline, tone: "good", detail: kind === "handlers" ? uncheckedProxyNote : null };
+    return { ...headline, tone: "good", detail: getBalancerTraits(kind).wording.caveat };
   const detail = reason ?? "the balancer is paused";
   return { ...headline, tone: "warn", summary: `${summary}, but changes are not applied`, detail };
 }
 
 function countServices(count: number, { kind }: BalancerStatus): string {
-  return pluralize(count, kind === "handlers" ? "service" : "pool");
+  return pluralize(count, getBalancerTraits(kind).wording.unit);
 }
 
 function formatSubject({ label, pool }: NamedService): string {

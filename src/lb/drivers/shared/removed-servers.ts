@@ -1,5 +1,6 @@
 import type { BalancerConfig } from "../../config/config.js";
 import { findPoolConfig } from "../../config/service-pools.js";
+import { getBalancerTraits } from "../../model/balancer-traits.js";
 import type { DesiredState } from "../../model/desired-state.js";
 import { getAddressKey, getPoolAddressKey, type LiveServer } from "../../model/live-state.js";
 import type { CloseScope, WorkerServer } from "./old-worker.js";
@@ -42,7 +43,8 @@ export function mayUseOtherPorts(
   { ip, pool, port }: WorkerServer,
   listed: readonly LiveServer[],
 ): boolean {
-  if (config.proxy.kind !== "handlers" && config.template === undefined) return false;
+  if (getBalancerTraits(config.proxy.kind).knowsProxy && config.template === undefined)
+    return false;
   return !isExclusivePool(config, pool) && !listed.some((it) => it.ip === ip && it.port !== port);
 }
 
