@@ -1,6 +1,6 @@
 // The trust rule: gossipd never runs code, or sends a signal, on the word of a less privileged user.
 // Only root and this process's own user are trusted. This file applies the rule to users and paths,
-// and lb/drivers/shared/process-locator.ts applies it to processes and PID files.
+// and proxies/shared/process-locator.ts applies it to processes and PID files.
 import type { Stats } from "node:fs";
 import { lstat, readlink, stat } from "node:fs/promises";
 import { dirname, isAbsolute, join, resolve } from "node:path";

@@ -1,6 +1,6 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { parseSelector } from "../../../../src/lb/model/selector.js";
+import { parseSelector } from "../../../../src/rotation/model/selector.js";
 import { member } from "../../../support/lb/policy.js";
 import { sampleBalancer } from "../../../support/lb/samples.js";
 import { settleTime, VirtualBalancer } from "../../../support/lb/virtual-balancer.js";

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { parseFirstShellCommand } from "../../../../../src/base/text/shell-words.js";
-import { matchesSelector, parseSelector } from "../../../../../src/lb/model/selector.js";
+import { matchesSelector, parseSelector } from "../../../../../src/rotation/model/selector.js";
 import { memberEvent } from "../../../../support/handlers/handler-events.js";
 import { VirtualHub } from "../../../../support/handlers/virtual-hub.js";
 import { createMember } from "../../../../support/members.js";
