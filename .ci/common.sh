@@ -19,7 +19,7 @@ node_prefix=/opt/gossipd-node-$shipped_node
 # The long tests in these directories simulate whole clusters. They are the `simulation` stage of
 # .ci/full, and the gate leaves them out.
 # shellcheck disable=SC2034 # used by .ci/run and .ci/full
-simulation_dirs=(test/unit/{sim,serf,lb/cluster}/)
+simulation_dirs=(test/unit/{sim,serf,rotation/cluster}/)
 
 reports=$(mktemp -d)
 stage_results=()
