@@ -25,7 +25,7 @@ export const nodeFileSystem = {
   readlink,
   realpath,
   stat,
-  mkdir: (path: string, options: { mode: number }): Promise<void> =>
+  mkdir: (path: string, options: { mode: number; recursive: true }): Promise<unknown> =>
     withWriteSlot(path, () => mkdir(path, options)),
   rename: (from: string, to: string): Promise<void> => withWriteSlot(to, () => rename(from, to)),
   rm: (path: string, options: Pick<RmOptions, "force">): Promise<void> =>
@@ -66,14 +66,10 @@ export async function readFileIfExists(
   return file?.readFile().finally(() => file.close());
 }
 
-/**
- * Creates a directory and its missing parents with mode 0700. The `recursive` option of Node.js would
- * report a full or read-only disk as ENOENT.
- */
+/** Creates a directory and its missing parents with mode 0700. */
 export async function createPrivateDirectory(disk: FileSystemOps, path: string): Promise<void> {
-  if ((await disk.stat(path).catch(ignoreMissingFile)) !== undefined) return;
-  if (dirname(path) !== path) await createPrivateDirectory(disk, dirname(path));
-  await disk.mkdir(path, { mode: 0o700 }).catch(ignoreErrorCode("EEXIST"));
+  if ((await disk.stat(path).catch(ignoreMissingFile)) === undefined)
+    await disk.mkdir(path, { mode: 0o700, recursive: true });
 }
 
 /** Upper bound on the granularity of file timestamps, in milliseconds. */

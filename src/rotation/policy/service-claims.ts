@@ -85,7 +85,7 @@ export function resolveServices(
 ): ResolvedServices {
   const reasons = new Map<string, string[]>();
   const reject: Reject = (rejected, reason) => {
-    for (const { name } of rejected) reasons.set(name, [...(reasons.get(name) ?? []), reason]);
+    for (const { name } of rejected) reasons.getOrInsert(name, []).push(reason);
   };
   const knownByName = new Map(known.map((service) => [service.name, service]));
   const byName = groupByServiceName(config, members);

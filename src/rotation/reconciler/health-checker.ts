@@ -161,9 +161,7 @@ export class HealthChecker implements HealthCheckResults {
 
   #getLane({ extended, probe }: HealthCheckTarget): Lane {
     const key = extended === undefined ? "regular" : probe.timeout;
-    const lane = this.#lanes.get(key) ?? { queued: new Set(), running: new Set() };
-    this.#lanes.set(key, lane);
-    return lane;
+    return this.#lanes.getOrInsertComputed(key, () => ({ queued: new Set(), running: new Set() }));
   }
 
   /** Returns true if the service's result is recent enough to use. */
