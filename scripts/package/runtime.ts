@@ -1,6 +1,8 @@
 // Collects the third-party programs and libraries that make gossipd independent of the system.
+
 import { existsSync, mkdirSync, readdirSync, readFileSync, realpathSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
+import { isSupportedNodeVersion, minNodeVersion } from "../../src/system/node-version.js";
 import { readArchitecture } from "./architecture.js";
 import { optional, PackagingError, run } from "./programs.js";
 
@@ -113,10 +115,10 @@ async function checkNode(path: string): Promise<void> {
       `${path} is built for another architecture (${actual}, but this machine is ${expected}); build the packages on a machine of that architecture, or pass a Node.js for ${expected} with --node`,
     );
   }
-  const probe = "Number.parseInt(process.versions.node, 10) >= 26";
-  if ((await optional(run(path, ["--print", probe])))?.trim() !== "true") {
+  const version = await optional(run(path, ["--print", "process.versions.node"]));
+  if (!isSupportedNodeVersion(version ?? "")) {
     throw new PackagingError(
-      `${path} is not a Node.js that can run gossipd on this machine (expected 26 or later)`,
+      `${path} is not a Node.js that can run gossipd on this machine (expected ${minNodeVersion} or later)`,
     );
   }
 }

@@ -1,4 +1,5 @@
 import { OperatorError } from "../base/errors.js";
+import { isSupportedNodeVersion, minNodeVersion } from "../system/node-version.js";
 
 /** What a program on an older Node.js can do instead. The archive and the package include their own. */
 const alternatives = {
@@ -11,8 +12,8 @@ const alternatives = {
  * about it. bin/gossipd.js has its own check, which must run before it loads any other file.
  */
 export function checkNodeVersion(feature: keyof typeof alternatives): void {
-  if (Number.parseInt(process.versions.node, 10) >= 26) return;
+  if (isSupportedNodeVersion(process.versions.node)) return;
   throw new OperatorError(
-    `${feature} needs Node.js 26 or later, but this is ${process.versions.node}; upgrade Node.js, or ${alternatives[feature]} from the archive or the Debian package`,
+    `${feature} needs Node.js ${minNodeVersion} or later, but this is ${process.versions.node}; upgrade Node.js, or ${alternatives[feature]} from the archive or the Debian package`,
   );
 }
