@@ -1,7 +1,7 @@
 import { Packr } from "msgpackr";
-import { decodePacket, encodePacketMessage } from "../src/wire/packet.js";
-import type { PacketMessage } from "../src/wire/swim-messages.js";
-import { measureInterleaved, printRatios } from "./measure.js";
+import { decodePacket, encodePacketMessage } from "../src/wire/packet.ts";
+import type { PacketMessage } from "../src/wire/swim-messages.ts";
+import { measureInterleaved, printRatios } from "./measure.ts";
 
 const ip = Buffer.from([192, 168, 0, 200]);
 

@@ -1,12 +1,12 @@
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { encode } from "dns-packet";
-import { freshNet } from "../test/support/harness/loopback.js";
-import { exitOnSignals } from "../test/support/harness/managed-process.js";
-import { pause } from "../test/support/harness/waiting.js";
-import { BenchAgent } from "./peers/bench-agent.js";
-import { FakeMembers } from "./peers/fake-members.js";
-import { readCpuMillis } from "./peers/proc.js";
+import { freshNet } from "../test/support/harness/loopback.ts";
+import { exitOnSignals } from "../test/support/harness/managed-process.ts";
+import { pause } from "../test/support/harness/waiting.ts";
+import { BenchAgent } from "./peers/bench-agent.ts";
+import { FakeMembers } from "./peers/fake-members.ts";
+import { readCpuMillis } from "./peers/proc.ts";
 
 const port = 8_600;
 const memberCount = 10;

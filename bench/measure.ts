@@ -1,4 +1,4 @@
-import { median } from "./statistics.js";
+import { median } from "./statistics.ts";
 
 /**
  * Returns the median result of each candidate. Runs are interleaved so that machine load affects

@@ -3,13 +3,13 @@ import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { AgentProcess, gossipdBin } from "../test/support/harness/agent-process.js";
-import { freshIp } from "../test/support/harness/loopback.js";
-import { exitOnSignals, type ManagedProcess } from "../test/support/harness/managed-process.js";
-import { pause } from "../test/support/harness/waiting.js";
-import { printRatios } from "./measure.js";
-import { readMemory } from "./peers/proc.js";
-import { median } from "./statistics.js";
+import { AgentProcess, gossipdBin } from "../test/support/harness/agent-process.ts";
+import { freshIp } from "../test/support/harness/loopback.ts";
+import { exitOnSignals, type ManagedProcess } from "../test/support/harness/managed-process.ts";
+import { pause } from "../test/support/harness/waiting.ts";
+import { printRatios } from "./measure.ts";
+import { readMemory } from "./peers/proc.ts";
+import { median } from "./statistics.ts";
 
 export const observeUsage = `  observe [--rounds 5] [--idle SECONDS] [--baseline PROGRAM]
       Measure the memory that the HTTP API adds. PROGRAM is another gossipd.js to compare with.

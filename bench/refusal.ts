@@ -2,8 +2,8 @@
 // without gossipd's extensions. Fails if more runs have one with the extensions.
 // Usage: `npm run bench:refusal -- [--seeds 200] [--members 5] [--only TEXT]`.
 import { parseArgs } from "node:util";
-import { countFalseFailures, falseFailureCases } from "./detection/false-failures.js";
-import { parseInteger } from "./peers/options.js";
+import { countFalseFailures, falseFailureCases } from "./detection/false-failures.ts";
+import { parseInteger } from "./peers/options.ts";
 
 const { values } = parseArgs({
   options: {

@@ -1,6 +1,6 @@
 import { once } from "node:events";
 import { Worker } from "node:worker_threads";
-import type { SeedResult } from "./sim-worker.js";
+import type { SeedResult } from "./sim-worker.ts";
 
 /** Number of seeds queued per worker, so that a worker never idles waiting for the main thread. */
 const queueDepth = 4;

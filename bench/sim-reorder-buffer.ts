@@ -1,5 +1,5 @@
-import { Trace } from "../test/support/trial/trace.js";
-import type { SeedResult } from "./sim-worker.js";
+import { Trace } from "../test/support/trial/trace.ts";
+import type { SeedResult } from "./sim-worker.ts";
 
 /** Buffers simulation results and emits them in seed order. */
 export class ReorderBuffer {

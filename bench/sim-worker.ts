@@ -1,8 +1,8 @@
 import { parentPort, workerData } from "node:worker_threads";
-import { runPlan } from "../test/support/trial/comparison.js";
-import { generateOutagePlan } from "../test/support/trial/outage-plan.js";
-import { generatePlan } from "../test/support/trial/plan.js";
-import { formatFailureReport } from "../test/support/trial/report.js";
+import { runPlan } from "../test/support/trial/comparison.ts";
+import { generateOutagePlan } from "../test/support/trial/outage-plan.ts";
+import { generatePlan } from "../test/support/trial/plan.ts";
+import { formatFailureReport } from "../test/support/trial/report.ts";
 
 /** The result of simulating one seed. */
 export interface SeedResult {

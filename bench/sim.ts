@@ -2,17 +2,17 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { performance } from "node:perf_hooks";
 import { parseArgs } from "node:util";
-import { runPlan } from "../test/support/trial/comparison.js";
-import { generateOutagePlan } from "../test/support/trial/outage-plan.js";
-import { generatePlan, type TrialPlan } from "../test/support/trial/plan.js";
+import { runPlan } from "../test/support/trial/comparison.ts";
+import { generateOutagePlan } from "../test/support/trial/outage-plan.ts";
+import { generatePlan, type TrialPlan } from "../test/support/trial/plan.ts";
 import {
   formatFailureReport,
   formatPlan,
   formatSeedArguments,
   withSteps,
-} from "../test/support/trial/report.js";
-import { simulateMany } from "./sim-pool.js";
-import { ReorderBuffer } from "./sim-reorder-buffer.js";
+} from "../test/support/trial/report.ts";
+import { simulateMany } from "./sim-pool.ts";
+import { ReorderBuffer } from "./sim-reorder-buffer.ts";
 
 const usage = `Usage:
   npm run sim -- [--seeds N] [--first N] [--minutes M] [--jobs N] [--digests]

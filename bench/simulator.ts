@@ -1,7 +1,7 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
-import { ClusterSimulator } from "../src/sim/engine/cluster-simulator.js";
+import { ClusterSimulator } from "../src/sim/engine/cluster-simulator.ts";
 
 /** The starting state: an idle converged cluster, or all members joining the first at once. */
 type InitialState = "populated" | "join-storm";

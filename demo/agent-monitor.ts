@@ -1,7 +1,7 @@
 // Reports what the balancer's agent is doing, based on its log and the files that it changes.
 import { readFileSync } from "node:fs";
-import type { Millis } from "../src/base/units.js";
-import { paint, printEvent } from "./screen.js";
+import type { Millis } from "../src/base/units.ts";
+import { paint, printEvent } from "./screen.ts";
 
 const pollInterval: Millis = 100;
 

@@ -2,11 +2,11 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { createServer, type IncomingMessage, request, type ServerResponse } from "node:http";
 import { isIPv4 } from "node:net";
 import { join } from "node:path";
-import { getErrorMessage } from "../src/base/errors.js";
-import type { Millis } from "../src/base/units.js";
-import { packageRoot } from "../test/support/harness/agent-process.js";
-import { type DemoEnvironment, startServer } from "./environment.js";
-import { type DemoProxy, fetchStatus, type ListenConfig } from "./load-balancer.js";
+import { getErrorMessage } from "../src/base/errors.ts";
+import type { Millis } from "../src/base/units.ts";
+import { packageRoot } from "../test/support/harness/agent-process.ts";
+import { type DemoEnvironment, startServer } from "./environment.ts";
+import { type DemoProxy, fetchStatus, type ListenConfig } from "./load-balancer.ts";
 
 /** Timeout for a backend's response. */
 const backendTimeout: Millis = 5_000;

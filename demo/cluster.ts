@@ -2,20 +2,20 @@ import { execFile } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { shellQuote } from "../src/base/text/shell-words.js";
-import type { Millis } from "../src/base/units.js";
+import { shellQuote } from "../src/base/text/shell-words.ts";
+import type { Millis } from "../src/base/units.ts";
 import {
   AgentProcess,
   type AgentProcessOptions,
   packageRoot,
-} from "../test/support/harness/agent-process.js";
-import { findFreePort } from "../test/support/harness/loopback.js";
-import type { ManagedProcess } from "../test/support/harness/managed-process.js";
-import { reportLogLine } from "./agent-monitor.js";
-import { type DemoEnvironment, startServer } from "./environment.js";
-import type { ClusterChange, DemoStep } from "./expectation.js";
-import type { DemoProxy } from "./load-balancer.js";
-import { printEvent, printLine } from "./screen.js";
+} from "../test/support/harness/agent-process.ts";
+import { findFreePort } from "../test/support/harness/loopback.ts";
+import type { ManagedProcess } from "../test/support/harness/managed-process.ts";
+import { reportLogLine } from "./agent-monitor.ts";
+import { type DemoEnvironment, startServer } from "./environment.ts";
+import type { ClusterChange, DemoStep } from "./expectation.ts";
+import type { DemoProxy } from "./load-balancer.ts";
+import { printEvent, printLine } from "./screen.ts";
 
 /** The balancer uses host number 10, and each web node that starts gets the next one. */
 const balancerHost = 10;

@@ -1,4 +1,4 @@
-import type { Instant, Millis } from "../src/base/units.js";
+import type { Instant, Millis } from "../src/base/units.ts";
 
 /** The expected backends: the `ip:port` of each web node, by name. */
 export type ExpectedServers = ReadonlyMap<string, string>;

@@ -3,11 +3,11 @@ import { existsSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { join } from "node:path";
 import { text as readText } from "node:stream/consumers";
-import { shellQuote } from "../src/base/text/shell-words.js";
-import { packageRoot } from "../test/support/harness/agent-process.js";
-import { ManagedProcess } from "../test/support/harness/managed-process.js";
-import { type DemoEnvironment, startTimeout } from "./environment.js";
-import { type DemoProxy, type ListenConfig, statusTimeout } from "./load-balancer.js";
+import { shellQuote } from "../src/base/text/shell-words.ts";
+import { packageRoot } from "../test/support/harness/agent-process.ts";
+import { ManagedProcess } from "../test/support/harness/managed-process.ts";
+import { type DemoEnvironment, startTimeout } from "./environment.ts";
+import { type DemoProxy, type ListenConfig, statusTimeout } from "./load-balancer.ts";
 
 /** This admin state bit stays set after a `disabled` server is enabled through the runtime API. */
 const disabledInConfig = 0x04;

@@ -1,12 +1,12 @@
 import type { ReadStream } from "node:tty";
-import { getErrorMessage } from "../src/base/errors.js";
-import type { Millis } from "../src/base/units.js";
-import { resolvesWithin } from "../src/system/timers.js";
-import type { DemoCluster } from "./cluster.js";
-import type { DemoStep } from "./expectation.js";
-import { formatTally } from "./report.js";
-import { printEvent } from "./screen.js";
-import type { StepRunner } from "./step-runner.js";
+import { getErrorMessage } from "../src/base/errors.ts";
+import type { Millis } from "../src/base/units.ts";
+import { resolvesWithin } from "../src/system/timers.ts";
+import type { DemoCluster } from "./cluster.ts";
+import type { DemoStep } from "./expectation.ts";
+import { formatTally } from "./report.ts";
+import { printEvent } from "./screen.ts";
+import type { StepRunner } from "./step-runner.ts";
 
 /** Nodes are selected by digit, which limits them to nine. */
 const nodeNames = Array.from("123456789", (digit) => `web${digit}`);

@@ -1,5 +1,5 @@
-import type { Millis } from "../src/base/units.js";
-import { requestOnce } from "./load.js";
+import type { Millis } from "../src/base/units.ts";
+import { requestOnce } from "./load.ts";
 
 /** Timeout for a status request to a proxy. */
 export const statusTimeout: Millis = 1_000;

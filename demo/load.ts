@@ -1,7 +1,7 @@
 import { Agent, type RequestOptions, request } from "node:http";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Instant, Millis } from "../src/base/units.js";
+import type { Instant, Millis } from "../src/base/units.ts";
 
 /** Timeout after which a request counts as lost. */
 const requestTimeout: Millis = 5_000;

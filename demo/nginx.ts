@@ -1,9 +1,9 @@
 import { spawnSync } from "node:child_process";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
-import { listChildProcesses, readProcessArgs } from "../src/system/processes/processes.js";
-import { ManagedProcess } from "../test/support/harness/managed-process.js";
-import { type DemoEnvironment, startTimeout } from "./environment.js";
-import { type DemoProxy, fetchStatus, type ListenConfig } from "./load-balancer.js";
+import { listChildProcesses, readProcessArgs } from "../src/system/processes/processes.ts";
+import { ManagedProcess } from "../test/support/harness/managed-process.ts";
+import { type DemoEnvironment, startTimeout } from "./environment.ts";
+import { type DemoProxy, fetchStatus, type ListenConfig } from "./load-balancer.ts";
 
 /**
  * Number of consecutive responses that must come from the same worker, because the old worker

@@ -1,5 +1,5 @@
 import { parseArgs } from "node:util";
-import { getErrorMessage, OperatorError } from "../src/base/errors.js";
+import { getErrorMessage, OperatorError } from "../src/base/errors.ts";
 
 /** The proxies that the demo supports. `auto` picks the first one that is installed. */
 const proxyNames = ["auto", "haproxy", "nginx", "builtin"] as const;

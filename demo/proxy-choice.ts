@@ -1,5 +1,5 @@
-import { OperatorError } from "../src/base/errors.js";
-import type { DemoMode, ProxyName } from "./options.js";
+import { OperatorError } from "../src/base/errors.ts";
+import type { DemoMode, ProxyName } from "./options.ts";
 
 /** What decides whether a proxy can be used. */
 interface ProxyConditions {

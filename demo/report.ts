@@ -1,7 +1,7 @@
-import { pluralize } from "../src/base/text/format-text.js";
-import type { Millis } from "../src/base/units.js";
-import type { ConvergenceChecker } from "./expectation.js";
-import { type RequestOutcome, RequestTally } from "./load.js";
+import { pluralize } from "../src/base/text/format-text.ts";
+import type { Millis } from "../src/base/units.ts";
+import type { ConvergenceChecker } from "./expectation.ts";
+import { type RequestOutcome, RequestTally } from "./load.ts";
 
 /** One change and its outcome: how the balancer converged and how many requests failed. */
 export class Phase {

@@ -1,7 +1,7 @@
 // Demo output: a scrolling event log plus, on a terminal, a status line at the bottom. Output to a
 // pipe or file has no status line and no colours.
 import { stripVTControlCharacters } from "node:util";
-import type { Millis } from "../src/base/units.js";
+import type { Millis } from "../src/base/units.ts";
 
 const styles = { bold: 1, dim: 2, inverse: 7, red: 31, green: 32, yellow: 33, blue: 34, cyan: 36 };
 type LineStyle = keyof typeof styles;

@@ -1,18 +1,18 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { pluralize } from "../src/base/text/format-text.js";
-import type { Instant, Millis } from "../src/base/units.js";
-import { pollUntil } from "../test/support/harness/waiting.js";
-import type { DemoCluster } from "./cluster.js";
+import { pluralize } from "../src/base/text/format-text.ts";
+import type { Instant, Millis } from "../src/base/units.ts";
+import { pollUntil } from "../test/support/harness/waiting.ts";
+import type { DemoCluster } from "./cluster.ts";
 import {
   applyChange,
   ConvergenceChecker,
   type DemoStep,
   getConvergenceTimeout,
-} from "./expectation.js";
-import { type RequestOutcome, RequestTally } from "./load.js";
-import type { DemoProxy } from "./load-balancer.js";
-import { findPhase, formatSeconds, Phase } from "./report.js";
-import { printEvent } from "./screen.js";
+} from "./expectation.ts";
+import { type RequestOutcome, RequestTally } from "./load.ts";
+import type { DemoProxy } from "./load-balancer.ts";
+import { findPhase, formatSeconds, Phase } from "./report.ts";
+import { printEvent } from "./screen.ts";
 
 /** Interval at which the proxy's backends are polled. */
 const pollInterval: Millis = 200;

@@ -1,5 +1,5 @@
 import { createServer, type Server } from "node:http";
-import type { Millis } from "../src/base/units.js";
+import type { Millis } from "../src/base/units.ts";
 
 /** Artificial response delay, so that some requests are always in flight. */
 const workMillis: Millis = 5;

@@ -2,15 +2,15 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { freshNet } from "../../test/support/harness/loopback.js";
-import { exitOnSignals } from "../../test/support/harness/managed-process.js";
-import { pause, pollUntil } from "../../test/support/harness/waiting.js";
-import { BenchAgent } from "../peers/bench-agent.js";
-import { MemberWatcher } from "../peers/member-watcher.js";
-import { readCpuMillis, readMemory } from "../peers/proc.js";
-import { median } from "../statistics.js";
-import { HeapMonitor } from "./heap-monitor.js";
-import { startChurn } from "./short-lived-members.js";
+import { freshNet } from "../../test/support/harness/loopback.ts";
+import { exitOnSignals } from "../../test/support/harness/managed-process.ts";
+import { pause, pollUntil } from "../../test/support/harness/waiting.ts";
+import { BenchAgent } from "../peers/bench-agent.ts";
+import { MemberWatcher } from "../peers/member-watcher.ts";
+import { readCpuMillis, readMemory } from "../peers/proc.ts";
+import { median } from "../statistics.ts";
+import { HeapMonitor } from "./heap-monitor.ts";
+import { startChurn } from "./short-lived-members.ts";
 
 export const churnUsage = `  churn [--minutes 20] [--rate 10] [--idle-rounds 5]
       Measure an agent's memory, and its time to detect a killed member, while RATE members join

@@ -1,12 +1,12 @@
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { createServer } from "node:net";
-import { gossipPort } from "../../test/support/harness/agent-process.js";
+import { gossipPort } from "../../test/support/harness/agent-process.ts";
 import {
   encodeAckFor,
   encodeJoinPacket,
   encodeLeavePacket,
-} from "../../test/support/trial/short-lived-member.js";
+} from "../../test/support/trial/short-lived-member.ts";
 
 /** Time from a member's join until it leaves, in ms. */
 const lifetime = 4_000;

@@ -1,6 +1,6 @@
 // Programs for `node -e` that do an agent's I/O without its logic. They show which part of the cost
 // any agent on Node.js would have.
-import { gossipPort, rpcPort } from "../../test/support/harness/agent-process.js";
+import { gossipPort, rpcPort } from "../../test/support/harness/agent-process.ts";
 
 /** Opens an agent's sockets and does nothing else. Its argument is the address to bind to. */
 export const bareNode = `const [ip] = process.argv.slice(1);

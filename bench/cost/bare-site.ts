@@ -1,7 +1,7 @@
-import { ManagedProcess } from "../../test/support/harness/managed-process.js";
-import type { Host, Network } from "../../test/traffic/support/network.js";
-import { getApplicationCommand } from "../../test/traffic/support/slow-starting-server.js";
-import { bareBalancer, bareServer } from "./bare-node.js";
+import { ManagedProcess } from "../../test/support/harness/managed-process.ts";
+import type { Host, Network } from "../../test/traffic/support/network.ts";
+import { getApplicationCommand } from "../../test/traffic/support/slow-starting-server.ts";
+import { bareBalancer, bareServer } from "./bare-node.ts";
 
 /** The hosts and applications of the README's site, with bare Node.js in place of each agent. */
 export class BareSite {

@@ -1,14 +1,14 @@
 import { execFileSync } from "node:child_process";
 import { parseArgs } from "node:util";
-import { gossipdBin } from "../../test/support/harness/agent-process.js";
-import { exitOnSignals, ManagedProcess } from "../../test/support/harness/managed-process.js";
-import { pause } from "../../test/support/harness/waiting.js";
-import { type Host, Network } from "../../test/traffic/support/network.js";
-import { readCpuMillis, readMemory } from "../peers/proc.js";
-import { median } from "../statistics.js";
-import { BareSite } from "./bare-site.js";
-import { install } from "./installation.js";
-import { ReadmeSite } from "./readme-site.js";
+import { gossipdBin } from "../../test/support/harness/agent-process.ts";
+import { exitOnSignals, ManagedProcess } from "../../test/support/harness/managed-process.ts";
+import { pause } from "../../test/support/harness/waiting.ts";
+import { type Host, Network } from "../../test/traffic/support/network.ts";
+import { readCpuMillis, readMemory } from "../peers/proc.ts";
+import { median } from "../statistics.ts";
+import { BareSite } from "./bare-site.ts";
+import { install } from "./installation.ts";
+import { ReadmeSite } from "./readme-site.ts";
 
 export const idleUsage = `  idle [--node 26] [--seconds 120]
       Measure the CPU time of idle agents beside Serf's, also on hosts with 500 interfaces, and

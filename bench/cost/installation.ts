@@ -2,9 +2,9 @@ import { execFileSync } from "node:child_process";
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { createLayout } from "../../scripts/package/layout.js";
-import { copyNpmPackage } from "../../scripts/package/npm-package.js";
-import { collectRuntime } from "../../scripts/package/runtime.js";
+import { createLayout } from "../../scripts/package/layout.ts";
+import { copyNpmPackage } from "../../scripts/package/npm-package.ts";
+import { collectRuntime } from "../../scripts/package/runtime.ts";
 
 /** `image` uses the launcher and code cache of the Docker image, and `npm` uses bin/gossipd.js. */
 export type InstallMethod = "image" | "npm";

@@ -1,8 +1,8 @@
-import { AgentProcess } from "../../test/support/harness/agent-process.js";
-import { eventually } from "../../test/support/harness/waiting.js";
-import type { Network } from "../../test/traffic/support/network.js";
-import { Recipe } from "../../test/traffic/support/recipe.js";
-import { SlowStartingServer } from "../../test/traffic/support/slow-starting-server.js";
+import { AgentProcess } from "../../test/support/harness/agent-process.ts";
+import { eventually } from "../../test/support/harness/waiting.ts";
+import type { Network } from "../../test/traffic/support/network.ts";
+import { Recipe } from "../../test/traffic/support/recipe.ts";
+import { SlowStartingServer } from "../../test/traffic/support/slow-starting-server.ts";
 
 /** The README's HAProxy and handler pool on a network's first host, and a web server on each other host. */
 export class ReadmeSite {

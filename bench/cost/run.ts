@@ -1,19 +1,19 @@
 import { execFileSync } from "node:child_process";
 import { parseArgs } from "node:util";
-import { type AgentKind, rpcPort } from "../../test/support/harness/agent-process.js";
-import { freshNet } from "../../test/support/harness/loopback.js";
-import { exitOnSignals, ManagedProcess } from "../../test/support/harness/managed-process.js";
-import { eventually, pause } from "../../test/support/harness/waiting.js";
-import { BenchAgent } from "../peers/bench-agent.js";
-import { BenchCluster } from "../peers/bench-cluster.js";
-import { FakeMembers } from "../peers/fake-members.js";
-import { type Candidate, kinds, resolveCommand } from "../peers/kinds.js";
-import { readCpuMillis, readMemory } from "../peers/proc.js";
-import { measureConvergence } from "../peers/scenarios/converge.js";
-import { formatNumber } from "../peers/tables.js";
-import { median } from "../statistics.js";
-import { bareClient, bareNode } from "./bare-node.js";
-import { type Installation, install } from "./installation.js";
+import { type AgentKind, rpcPort } from "../../test/support/harness/agent-process.ts";
+import { freshNet } from "../../test/support/harness/loopback.ts";
+import { exitOnSignals, ManagedProcess } from "../../test/support/harness/managed-process.ts";
+import { eventually, pause } from "../../test/support/harness/waiting.ts";
+import { BenchAgent } from "../peers/bench-agent.ts";
+import { BenchCluster } from "../peers/bench-cluster.ts";
+import { FakeMembers } from "../peers/fake-members.ts";
+import { type Candidate, kinds, resolveCommand } from "../peers/kinds.ts";
+import { readCpuMillis, readMemory } from "../peers/proc.ts";
+import { measureConvergence } from "../peers/scenarios/converge.ts";
+import { formatNumber } from "../peers/tables.ts";
+import { median } from "../statistics.ts";
+import { bareClient, bareNode } from "./bare-node.ts";
+import { type Installation, install } from "./installation.ts";
 
 export const costUsage = `  cost [--install image|npm] [--node 26] [--rounds 5] [--minutes 1,5,20]
        [--members 1000,10000] [--agents 30]

@@ -1,5 +1,5 @@
-import { seconds } from "../../src/base/units.js";
-import { type DetectionOptions, type Interruption, measureDetection } from "./scenario.js";
+import { seconds } from "../../src/base/units.ts";
+import { type DetectionOptions, type Interruption, measureDetection } from "./scenario.ts";
 
 /** A fault during which all members keep running, so that every reported failure is false. */
 export interface FalseFailureCase extends Pick<DetectionOptions, "scenario" | "loss"> {

@@ -1,14 +1,14 @@
-import { randomIntBelow, SeededRandom } from "../../src/base/random.js";
-import { type Instant, type Millis, seconds } from "../../src/base/units.js";
-import type { SerfEvent } from "../../src/serf/events.js";
+import { randomIntBelow, SeededRandom } from "../../src/base/random.ts";
+import { type Instant, type Millis, seconds } from "../../src/base/units.ts";
+import type { SerfEvent } from "../../src/serf/events.ts";
 import {
   ClusterSimulator,
   type SimNode,
   type SimNodeConfig,
-} from "../../src/sim/engine/cluster-simulator.js";
-import { defaultNetworkConditions, type NetworkFault } from "../../src/sim/engine/network.js";
-import type { SimProcess } from "../../src/sim/engine/sim-process.js";
-import { noGossipExtensions } from "../../src/swim/config.js";
+} from "../../src/sim/engine/cluster-simulator.ts";
+import { defaultNetworkConditions, type NetworkFault } from "../../src/sim/engine/network.ts";
+import type { SimProcess } from "../../src/sim/engine/sim-process.ts";
+import { noGossipExtensions } from "../../src/swim/config.ts";
 
 /**
  * A temporary fault of one member, whose process keeps running.

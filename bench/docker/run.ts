@@ -1,8 +1,8 @@
 import { spawnSync } from "node:child_process";
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
-import { packageRoot } from "../../test/support/harness/agent-process.js";
-import { readResults, renderResults } from "./results.js";
+import { packageRoot } from "../../test/support/harness/agent-process.ts";
+import { readResults, renderResults } from "./results.ts";
 
 export const dockerUsage = `  docker [--only FILE,...] [--save FILE]
       Run the Docker scenarios (about 20 minutes) and print each time next to its target.

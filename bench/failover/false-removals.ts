@@ -1,10 +1,10 @@
-import { eventually, pause } from "../../test/support/harness/waiting.js";
-import type { Impairment } from "./impairments.js";
-import { startMachineCpuMeter } from "./machine-cpu.js";
-import { withNetwork } from "./network.js";
-import type { StartProxy } from "./proxies.js";
-import { ProxyCluster, type Server, signalServer } from "./proxy-cluster.js";
-import type { Results } from "./results.js";
+import { eventually, pause } from "../../test/support/harness/waiting.ts";
+import type { Impairment } from "./impairments.ts";
+import { startMachineCpuMeter } from "./machine-cpu.ts";
+import { withNetwork } from "./network.ts";
+import type { StartProxy } from "./proxies.ts";
+import { ProxyCluster, type Server, signalServer } from "./proxy-cluster.ts";
+import type { Results } from "./results.ts";
 
 interface RemovalCounts {
   /** How often the runtime API took a server out of rotation. */

@@ -1,8 +1,8 @@
-import { pause } from "../../test/support/harness/waiting.js";
-import { BenchCluster, type ClusterOptions } from "../peers/bench-cluster.js";
-import { readCpuMillis, readSentTraffic } from "../peers/proc.js";
-import { withNetwork } from "./network.js";
-import type { Results } from "./results.js";
+import { pause } from "../../test/support/harness/waiting.ts";
+import { BenchCluster, type ClusterOptions } from "../peers/bench-cluster.ts";
+import { readCpuMillis, readSentTraffic } from "../peers/proc.ts";
+import { withNetwork } from "./network.ts";
+import type { Results } from "./results.ts";
 
 const clusterSize = 10;
 

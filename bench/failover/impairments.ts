@@ -1,7 +1,7 @@
 import { availableParallelism } from "node:os";
-import { ManagedProcess } from "../../test/support/harness/managed-process.js";
-import { delayPackets } from "../../test/traffic/support/delay-packets.js";
-import { type Network, runOn } from "../../test/traffic/support/network.js";
+import { ManagedProcess } from "../../test/support/harness/managed-process.ts";
+import { delayPackets } from "../../test/traffic/support/delay-packets.ts";
+import { type Network, runOn } from "../../test/traffic/support/network.ts";
 
 /** Degrades a network or the machine. Resolves with a function that stops its helper processes. */
 export type Impairment = (network: Network) => Promise<() => Promise<unknown>>;

@@ -1,10 +1,10 @@
-import { freshNet } from "../../test/support/harness/loopback.js";
-import { pause } from "../../test/support/harness/waiting.js";
-import { readCpuMillis, readMemory } from "../peers/proc.js";
-import { startMachineCpuMeter } from "./machine-cpu.js";
-import type { StartProxy } from "./proxies.js";
-import { ProxyCluster, type Server, signalServer } from "./proxy-cluster.js";
-import type { Results } from "./results.js";
+import { freshNet } from "../../test/support/harness/loopback.ts";
+import { pause } from "../../test/support/harness/waiting.ts";
+import { readCpuMillis, readMemory } from "../peers/proc.ts";
+import { startMachineCpuMeter } from "./machine-cpu.ts";
+import type { StartProxy } from "./proxies.ts";
+import { ProxyCluster, type Server, signalServer } from "./proxy-cluster.ts";
+import type { Results } from "./results.ts";
 
 export interface LargePoolOptions {
   readonly servers: number;

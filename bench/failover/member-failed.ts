@@ -1,10 +1,10 @@
-import type { AgentKind } from "../../test/support/harness/agent-process.js";
-import { pause } from "../../test/support/harness/waiting.js";
-import { BenchCluster } from "../peers/bench-cluster.js";
-import { measureDeparture } from "../peers/scenarios/departure.js";
-import { withCpuLock } from "./cpu-lock.js";
-import { withNetwork } from "./network.js";
-import type { Results } from "./results.js";
+import type { AgentKind } from "../../test/support/harness/agent-process.ts";
+import { pause } from "../../test/support/harness/waiting.ts";
+import { BenchCluster } from "../peers/bench-cluster.ts";
+import { measureDeparture } from "../peers/scenarios/departure.ts";
+import { withCpuLock } from "./cpu-lock.ts";
+import { withNetwork } from "./network.ts";
+import type { Results } from "./results.ts";
 
 /** Minimum time between convergence and the next kill. */
 const settleMillis = 2_000;

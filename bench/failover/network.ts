@@ -1,5 +1,5 @@
 import { networkInterfaces } from "node:os";
-import { Network } from "../../test/traffic/support/network.js";
+import { Network } from "../../test/traffic/support/network.ts";
 
 /**
  * Runs `use` with `count` hosts in network namespaces that this process can reach, and then kills

@@ -2,15 +2,15 @@ import {
   type AgentKind,
   AgentProcess,
   type AgentProcessOptions,
-} from "../../test/support/harness/agent-process.js";
-import type { ManagedProcess } from "../../test/support/harness/managed-process.js";
-import { timeUntil } from "../../test/support/harness/waiting.js";
-import { LoadGenerator } from "../../test/traffic/support/load-client.js";
-import type { Host } from "../../test/traffic/support/network.js";
-import { webPort } from "../../test/traffic/support/testbed.js";
-import { WebProcess } from "../../test/traffic/support/web-process.js";
-import { resolveCommand } from "../peers/kinds.js";
-import type { ManagedProxy, StartProxy } from "./proxies.js";
+} from "../../test/support/harness/agent-process.ts";
+import type { ManagedProcess } from "../../test/support/harness/managed-process.ts";
+import { timeUntil } from "../../test/support/harness/waiting.ts";
+import { LoadGenerator } from "../../test/traffic/support/load-client.ts";
+import type { Host } from "../../test/traffic/support/network.ts";
+import { webPort } from "../../test/traffic/support/testbed.ts";
+import { WebProcess } from "../../test/traffic/support/web-process.ts";
+import { resolveCommand } from "../peers/kinds.ts";
+import type { ManagedProxy, StartProxy } from "./proxies.ts";
 
 /** A web server and its agent. */
 export interface Server {

@@ -1,12 +1,12 @@
-import type { AgentKind } from "../../test/support/harness/agent-process.js";
-import { pause } from "../../test/support/harness/waiting.js";
-import type { Host, Network } from "../../test/traffic/support/network.js";
-import { withCpuLock } from "./cpu-lock.js";
-import type { Impairment } from "./impairments.js";
-import { withNetwork } from "./network.js";
-import type { StartProxy } from "./proxies.js";
-import { ProxyCluster, signalServer } from "./proxy-cluster.js";
-import type { Results } from "./results.js";
+import type { AgentKind } from "../../test/support/harness/agent-process.ts";
+import { pause } from "../../test/support/harness/waiting.ts";
+import type { Host, Network } from "../../test/traffic/support/network.ts";
+import { withCpuLock } from "./cpu-lock.ts";
+import type { Impairment } from "./impairments.ts";
+import { withNetwork } from "./network.ts";
+import type { StartProxy } from "./proxies.ts";
+import { ProxyCluster, signalServer } from "./proxy-cluster.ts";
+import type { Results } from "./results.ts";
 
 /** `kill` and `freeze` affect the web server and its agent. `vanish` takes the host's link down. */
 export type Fault = "kill" | "freeze" | "vanish";

@@ -1,6 +1,6 @@
-import type { AgentKind } from "../../test/support/harness/agent-process.js";
-import { alignColumns, formatSummary } from "../peers/tables.js";
-import { median, summarize } from "../statistics.js";
+import type { AgentKind } from "../../test/support/harness/agent-process.ts";
+import { alignColumns, formatSummary } from "../peers/tables.ts";
+import { median, summarize } from "../statistics.ts";
 
 /** The samples of one scenario, by measurement and implementation. */
 export class Results {

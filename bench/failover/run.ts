@@ -1,11 +1,11 @@
 import { cpus } from "node:os";
 import { parseArgs } from "node:util";
-import type { AgentKind } from "../../test/support/harness/agent-process.js";
-import { exitOnSignals } from "../../test/support/harness/managed-process.js";
-import { kinds as allKinds } from "../peers/kinds.js";
-import { parseInteger } from "../peers/options.js";
-import { countFalseRemovals } from "./false-removals.js";
-import { measureIdleCost } from "./idle-cost.js";
+import type { AgentKind } from "../../test/support/harness/agent-process.ts";
+import { exitOnSignals } from "../../test/support/harness/managed-process.ts";
+import { kinds as allKinds } from "../peers/kinds.ts";
+import { parseInteger } from "../peers/options.ts";
+import { countFalseRemovals } from "./false-removals.ts";
+import { measureIdleCost } from "./idle-cost.ts";
 import {
   addDistance,
   addJitter,
@@ -13,12 +13,12 @@ import {
   type Impairment,
   noImpairment,
   occupyCores,
-} from "./impairments.js";
-import { measureLargePool } from "./large-pool.js";
-import { measureMemberFailed } from "./member-failed.js";
-import { type StartProxy, startHaproxy, startNginx } from "./proxies.js";
-import { type Fault, measureRemoval, type RemovalOptions } from "./removal.js";
-import { Results } from "./results.js";
+} from "./impairments.ts";
+import { measureLargePool } from "./large-pool.ts";
+import { measureMemberFailed } from "./member-failed.ts";
+import { type StartProxy, startHaproxy, startNginx } from "./proxies.ts";
+import { type Fault, measureRemoval, type RemovalOptions } from "./removal.ts";
+import { Results } from "./results.ts";
 
 export const failoverUsage = `  failover [--only NAME,...] [--rounds 10] [--minutes 10] [--servers 60]
            [--haproxy-config FILE] [--no-serf] [--baseline PROGRAM]

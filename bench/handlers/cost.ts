@@ -1,17 +1,17 @@
 import { readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import type { Millis } from "../../src/base/units.js";
-import { type AgentKind, rpcPort } from "../../test/support/harness/agent-process.js";
-import { freshNet } from "../../test/support/harness/loopback.js";
-import { exitOnSignals, ManagedProcess } from "../../test/support/harness/managed-process.js";
-import { createTempDir, removeTempDir } from "../../test/support/harness/temp-dir.js";
-import { pause } from "../../test/support/harness/waiting.js";
-import { BenchAgent } from "../peers/bench-agent.js";
-import { allocateAddresses, FakeMembers } from "../peers/fake-members.js";
-import { readCpuMillis, readMemory, readReapedCpuMillis } from "../peers/proc.js";
-import { formatNumber } from "../peers/tables.js";
-import { median } from "../statistics.js";
+import type { Millis } from "../../src/base/units.ts";
+import { type AgentKind, rpcPort } from "../../test/support/harness/agent-process.ts";
+import { freshNet } from "../../test/support/harness/loopback.ts";
+import { exitOnSignals, ManagedProcess } from "../../test/support/harness/managed-process.ts";
+import { createTempDir, removeTempDir } from "../../test/support/harness/temp-dir.ts";
+import { pause } from "../../test/support/harness/waiting.ts";
+import { BenchAgent } from "../peers/bench-agent.ts";
+import { allocateAddresses, FakeMembers } from "../peers/fake-members.ts";
+import { readCpuMillis, readMemory, readReapedCpuMillis } from "../peers/proc.ts";
+import { formatNumber } from "../peers/tables.ts";
+import { median } from "../statistics.ts";
 
 export const handlerCostUsage = `  handler-cost [--only runs,changes,failing]
       Measure the CPU time and memory of agents that run scripts, beside Serf. $GOSSIPD selects

@@ -1,11 +1,11 @@
-import type { Millis } from "../../src/base/units.js";
-import { ManagedProcess } from "../../test/support/harness/managed-process.js";
-import { pause } from "../../test/support/harness/waiting.js";
-import type { Network } from "../../test/traffic/support/network.js";
-import { Recipe } from "../../test/traffic/support/recipe.js";
-import { SlowStartingServer } from "../../test/traffic/support/slow-starting-server.js";
-import { BenchAgent } from "../peers/bench-agent.js";
-import { resolveCommand } from "../peers/kinds.js";
+import type { Millis } from "../../src/base/units.ts";
+import { ManagedProcess } from "../../test/support/harness/managed-process.ts";
+import { pause } from "../../test/support/harness/waiting.ts";
+import type { Network } from "../../test/traffic/support/network.ts";
+import { Recipe } from "../../test/traffic/support/recipe.ts";
+import { SlowStartingServer } from "../../test/traffic/support/slow-starting-server.ts";
+import { BenchAgent } from "../peers/bench-agent.ts";
+import { resolveCommand } from "../peers/kinds.ts";
 
 /**
  * Returns the run times of `gossipd drain` for one of two idle servers behind the README's HAProxy

@@ -1,11 +1,11 @@
 import { statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { AgentKind } from "../../test/support/harness/agent-process.js";
-import { freshIp } from "../../test/support/harness/loopback.js";
-import { createTempDir, removeTempDir } from "../../test/support/harness/temp-dir.js";
-import { Haproxy, recommendedConfig } from "../../test/traffic/support/haproxy.js";
-import { lbConfig } from "../../test/traffic/support/testbed.js";
-import { BenchAgent } from "../peers/bench-agent.js";
+import type { AgentKind } from "../../test/support/harness/agent-process.ts";
+import { freshIp } from "../../test/support/harness/loopback.ts";
+import { createTempDir, removeTempDir } from "../../test/support/harness/temp-dir.ts";
+import { Haproxy, recommendedConfig } from "../../test/traffic/support/haproxy.ts";
+import { lbConfig } from "../../test/traffic/support/testbed.ts";
+import { BenchAgent } from "../peers/bench-agent.ts";
 
 /** An agent that maintains a list of servers. */
 export interface GrowthSubject {

@@ -1,12 +1,12 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { MemberEventKind } from "../../src/base/cluster/member.js";
-import type { Millis } from "../../src/base/units.js";
-import type { AgentKind } from "../../test/support/harness/agent-process.js";
-import { eventually, pause } from "../../test/support/harness/waiting.js";
-import type { Host, Network } from "../../test/traffic/support/network.js";
-import { BenchAgent } from "../peers/bench-agent.js";
+import type { MemberEventKind } from "../../src/base/cluster/member.ts";
+import type { Millis } from "../../src/base/units.ts";
+import type { AgentKind } from "../../test/support/harness/agent-process.ts";
+import { eventually, pause } from "../../test/support/harness/waiting.ts";
+import type { Host, Network } from "../../test/traffic/support/network.ts";
+import { BenchAgent } from "../peers/bench-agent.ts";
 
 /** Minimum time between two changes, so that each one happens in a quiet cluster. */
 const settleTime: Millis = 1_500;

@@ -1,18 +1,18 @@
 import { existsSync, readFileSync } from "node:fs";
 import { parseArgs } from "node:util";
-import type { Millis } from "../../src/base/units.js";
-import { exitOnSignals } from "../../test/support/harness/managed-process.js";
-import { eventually, pause } from "../../test/support/harness/waiting.js";
-import { LoadGenerator } from "../../test/traffic/support/load-client.js";
-import type { Network } from "../../test/traffic/support/network.js";
-import { Recipe } from "../../test/traffic/support/recipe.js";
-import { SlowStartingServer } from "../../test/traffic/support/slow-starting-server.js";
-import { withNetwork } from "../failover/network.js";
-import { formatMarkdownTable } from "../markdown-table.js";
-import { BenchAgent } from "../peers/bench-agent.js";
-import { resolveCommand } from "../peers/kinds.js";
-import { parseInteger } from "../peers/options.js";
-import { readCpuMillis, readSentTraffic } from "../peers/proc.js";
+import type { Millis } from "../../src/base/units.ts";
+import { exitOnSignals } from "../../test/support/harness/managed-process.ts";
+import { eventually, pause } from "../../test/support/harness/waiting.ts";
+import { LoadGenerator } from "../../test/traffic/support/load-client.ts";
+import type { Network } from "../../test/traffic/support/network.ts";
+import { Recipe } from "../../test/traffic/support/recipe.ts";
+import { SlowStartingServer } from "../../test/traffic/support/slow-starting-server.ts";
+import { withNetwork } from "../failover/network.ts";
+import { formatMarkdownTable } from "../markdown-table.ts";
+import { BenchAgent } from "../peers/bench-agent.ts";
+import { resolveCommand } from "../peers/kinds.ts";
+import { parseInteger } from "../peers/options.ts";
+import { readCpuMillis, readSentTraffic } from "../peers/proc.ts";
 
 export const massDrainUsage = `  mass-drain [--servers 60]
       Stop one, a quarter and half of the servers behind the README's HAProxy at once, and count

@@ -1,14 +1,14 @@
 import { parseArgs } from "node:util";
-import { type Millis, minutes, seconds } from "../../src/base/units.js";
-import { exitOnSignals } from "../../test/support/harness/managed-process.js";
-import { pause, pollUntil, timeUntil } from "../../test/support/harness/waiting.js";
-import { AckTimer } from "../peers/ack-timer.js";
-import { allocateAddresses, FakeMembers } from "../peers/fake-members.js";
-import { parseInteger } from "../peers/options.js";
-import { readCpuMillis, readMemory, readReapedCpuMillis } from "../peers/proc.js";
-import { formatNumber } from "../peers/tables.js";
-import { median } from "../statistics.js";
-import { type GrowthSubject, growthSubjects } from "./growth-subjects.js";
+import { type Millis, minutes, seconds } from "../../src/base/units.ts";
+import { exitOnSignals } from "../../test/support/harness/managed-process.ts";
+import { pause, pollUntil, timeUntil } from "../../test/support/harness/waiting.ts";
+import { AckTimer } from "../peers/ack-timer.ts";
+import { allocateAddresses, FakeMembers } from "../peers/fake-members.ts";
+import { parseInteger } from "../peers/options.ts";
+import { readCpuMillis, readMemory, readReapedCpuMillis } from "../peers/proc.ts";
+import { formatNumber } from "../peers/tables.ts";
+import { median } from "../statistics.ts";
+import { type GrowthSubject, growthSubjects } from "./growth-subjects.ts";
 
 export const poolGrowthUsage = `  pool-growth [--servers 100,1000,5000] [--only serf,pool,lb]
       Measure how the cost of a pool grows with its size, beside Serf. The default omits lb, which is

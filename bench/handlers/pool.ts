@@ -1,18 +1,18 @@
 import { parseArgs } from "node:util";
-import type { Millis } from "../../src/base/units.js";
-import type { AgentKind } from "../../test/support/harness/agent-process.js";
-import { exitOnSignals } from "../../test/support/harness/managed-process.js";
-import { eventually, pause } from "../../test/support/harness/waiting.js";
-import { browserClients, LoadGenerator } from "../../test/traffic/support/load-client.js";
-import type { Network } from "../../test/traffic/support/network.js";
-import { ScriptProxy } from "../../test/traffic/support/script-proxy.js";
-import { SlowStartingServer } from "../../test/traffic/support/slow-starting-server.js";
-import { withNetwork } from "../failover/network.js";
-import { BenchAgent } from "../peers/bench-agent.js";
-import { resolveCommand } from "../peers/kinds.js";
-import { parseInteger } from "../peers/options.js";
-import { median } from "../statistics.js";
-import { measureDrains } from "./drain.js";
+import type { Millis } from "../../src/base/units.ts";
+import type { AgentKind } from "../../test/support/harness/agent-process.ts";
+import { exitOnSignals } from "../../test/support/harness/managed-process.ts";
+import { eventually, pause } from "../../test/support/harness/waiting.ts";
+import { browserClients, LoadGenerator } from "../../test/traffic/support/load-client.ts";
+import type { Network } from "../../test/traffic/support/network.ts";
+import { ScriptProxy } from "../../test/traffic/support/script-proxy.ts";
+import { SlowStartingServer } from "../../test/traffic/support/slow-starting-server.ts";
+import { withNetwork } from "../failover/network.ts";
+import { BenchAgent } from "../peers/bench-agent.ts";
+import { resolveCommand } from "../peers/kinds.ts";
+import { parseInteger } from "../peers/options.ts";
+import { median } from "../statistics.ts";
+import { measureDrains } from "./drain.ts";
 
 export const handlerPoolUsage = `  handler-pool [--rounds 3]
       Count the requests that a join and a leave script lose in a deploy, and measure the time until

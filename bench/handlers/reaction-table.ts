@@ -1,5 +1,5 @@
-import type { Millis } from "../../src/base/units.js";
-import { median } from "../statistics.js";
+import type { Millis } from "../../src/base/units.ts";
+import { median } from "../statistics.ts";
 
 /** The clusters under comparison. In `mixed`, a Serf agent joins, leaves or dies among gossipd agents. */
 const titles = { serf: "Serf", gossipd: "gossipd", mixed: "gossipd, Serf member" } as const;

@@ -1,12 +1,12 @@
 import { cpus } from "node:os";
 import { parseArgs } from "node:util";
-import type { AgentKind } from "../../test/support/harness/agent-process.js";
-import { exitOnSignals } from "../../test/support/harness/managed-process.js";
-import { withNetwork } from "../failover/network.js";
-import { kinds as allKinds } from "../peers/kinds.js";
-import { parseInteger } from "../peers/options.js";
-import { HandlerCluster } from "./handler-cluster.js";
-import { ReactionTable } from "./reaction-table.js";
+import type { AgentKind } from "../../test/support/harness/agent-process.ts";
+import { exitOnSignals } from "../../test/support/harness/managed-process.ts";
+import { withNetwork } from "../failover/network.ts";
+import { kinds as allKinds } from "../peers/kinds.ts";
+import { parseInteger } from "../peers/options.ts";
+import { HandlerCluster } from "./handler-cluster.ts";
+import { ReactionTable } from "./reaction-table.ts";
 
 export const handlersUsage = `  handlers [--only 5,30,small] [--rounds 10] [--no-serf]
       Measure the time from a join, a leave or a killed container until a shell handler starts on

@@ -1,9 +1,9 @@
-import { eventually, pause } from "../../test/support/harness/waiting.js";
-import { recommendedConfig } from "../../test/traffic/support/haproxy.js";
-import { Testbed } from "../../test/traffic/support/testbed.js";
-import { allocateAddresses, FakeMembers } from "../peers/fake-members.js";
-import { readCpuMillis } from "../peers/proc.js";
-import { median } from "../statistics.js";
+import { eventually, pause } from "../../test/support/harness/waiting.ts";
+import { recommendedConfig } from "../../test/traffic/support/haproxy.ts";
+import { Testbed } from "../../test/traffic/support/testbed.ts";
+import { allocateAddresses, FakeMembers } from "../peers/fake-members.ts";
+import { readCpuMillis } from "../peers/proc.ts";
+import { median } from "../statistics.ts";
 
 interface IdleCase {
   readonly servers: number;

@@ -1,6 +1,6 @@
-import { waitForResponse } from "../../test/traffic/support/request-host.js";
-import type { ProxyName } from "../../test/traffic/support/sample-proxy.js";
-import { getServiceHost, ServicesTestbed } from "../../test/traffic/support/services-testbed.js";
+import { waitForResponse } from "../../test/traffic/support/request-host.ts";
+import type { ProxyName } from "../../test/traffic/support/sample-proxy.ts";
+import { getServiceHost, ServicesTestbed } from "../../test/traffic/support/services-testbed.ts";
 
 /**
  * Measures the time from the moment a new service's first member reports that it is ready until the

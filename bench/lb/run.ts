@@ -1,14 +1,14 @@
 import { cpus } from "node:os";
 import { parseArgs } from "node:util";
-import { timeUntil } from "../../test/support/harness/waiting.js";
-import { LoadGenerator } from "../../test/traffic/support/load-client.js";
-import { formatLoadReport } from "../../test/traffic/support/load-recorder.js";
-import { Testbed, type TestbedOptions } from "../../test/traffic/support/testbed.js";
-import { formatMarkdownTable } from "../markdown-table.js";
-import { formatSummary } from "../peers/tables.js";
-import { summarize } from "../statistics.js";
-import { reactions } from "./reactions.js";
-import { select } from "./select.js";
+import { timeUntil } from "../../test/support/harness/waiting.ts";
+import { LoadGenerator } from "../../test/traffic/support/load-client.ts";
+import { formatLoadReport } from "../../test/traffic/support/load-recorder.ts";
+import { Testbed, type TestbedOptions } from "../../test/traffic/support/testbed.ts";
+import { formatMarkdownTable } from "../markdown-table.ts";
+import { formatSummary } from "../peers/tables.ts";
+import { summarize } from "../statistics.ts";
+import { reactions } from "./reactions.ts";
+import { select } from "./select.ts";
 
 export const lbUsage = `  lb [--rounds 10] [--only socket,reload,sidecar,handlers,classic] [--markdown]
       Measure how quickly HAProxy reflects joins, leaves and crashes, with gossipd and with Serf.

@@ -1,19 +1,19 @@
-import { SeededRandom, shuffle } from "../../src/base/random.js";
-import { type Instant, type Millis, seconds } from "../../src/base/units.js";
-import type { SerfEvent } from "../../src/serf/events.js";
+import { SeededRandom, shuffle } from "../../src/base/random.ts";
+import { type Instant, type Millis, seconds } from "../../src/base/units.ts";
+import type { SerfEvent } from "../../src/serf/events.ts";
 import {
   ClusterSimulator,
   type SimNode,
   type SimNodeConfig,
   type SimulationObserver,
-} from "../../src/sim/engine/cluster-simulator.js";
-import type { SimProcess } from "../../src/sim/engine/sim-process.js";
+} from "../../src/sim/engine/cluster-simulator.ts";
+import type { SimProcess } from "../../src/sim/engine/sim-process.ts";
 import {
   allGossipExtensions,
   type LifeguardOptions,
   noGossipExtensions,
   timingProfiles,
-} from "../../src/swim/config.js";
+} from "../../src/swim/config.ts";
 
 /** The enabled Lifeguard components and the suspicion timeout parameters. */
 export interface LifeguardConfiguration {

@@ -7,7 +7,7 @@ import {
   paperCells,
   runInterval,
   runThreshold,
-} from "./experiment.js";
+} from "./experiment.ts";
 
 /** One simulated run. */
 export interface Job {

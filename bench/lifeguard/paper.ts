@@ -1,4 +1,4 @@
-import type { ConfigurationName } from "./jobs.js";
+import type { ConfigurationName } from "./jobs.ts";
 
 /** Totals that the paper reports over its 4,320 runs (ten per combination). */
 interface PaperFigures {

@@ -3,7 +3,7 @@ import { appendFileSync, existsSync, readFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { parseArgs } from "node:util";
 import { Worker } from "node:worker_threads";
-import type { Anomaly } from "./experiment.js";
+import type { Anomaly } from "./experiment.ts";
 import {
   type ConfigurationName,
   configurationNames,
@@ -11,8 +11,8 @@ import {
   type Job,
   type JobResult,
   jobKey,
-} from "./jobs.js";
-import { renderTables } from "./tables.js";
+} from "./jobs.ts";
+import { renderTables } from "./tables.ts";
 
 export const lifeguardUsage = `  lifeguard [--full] [--jobs N] [--seed 1] [--anomalies hang,block,pause]
             [--only "SWIM;Lifeguard;..."] [--json FILE]

@@ -1,7 +1,7 @@
-import { formatMarkdownTable } from "../markdown-table.js";
-import type { Anomaly, DetectionLatency, IntervalCounts } from "./experiment.js";
-import { type ConfigurationName, configurationNames, type JobResult } from "./jobs.js";
-import { paperFigures, paperRuns } from "./paper.js";
+import { formatMarkdownTable } from "../markdown-table.ts";
+import type { Anomaly, DetectionLatency, IntervalCounts } from "./experiment.ts";
+import { type ConfigurationName, configurationNames, type JobResult } from "./jobs.ts";
+import { paperFigures, paperRuns } from "./paper.ts";
 
 const anomalyTitles: Readonly<Record<Anomaly, string>> = {
   hang: "hang: tasks block when they send, as in the paper",

@@ -1,8 +1,8 @@
 import { createSocket } from "node:dgram";
-import type { Instant, Millis } from "../../src/base/units.js";
-import { openPacket } from "../../src/wire/envelope.js";
-import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
-import { gossipPort } from "../../test/support/harness/agent-process.js";
+import type { Instant, Millis } from "../../src/base/units.ts";
+import { openPacket } from "../../src/wire/envelope.ts";
+import { decodePacket, encodePacketMessage } from "../../src/wire/packet.ts";
+import { gossipPort } from "../../test/support/harness/agent-process.ts";
 
 /** Measures how long an agent takes to acknowledge pings, as a peer that probes it would. */
 export class AckTimer {

@@ -1,7 +1,7 @@
-import { assert } from "../../src/base/errors.js";
-import { RpcClient } from "../../src/rpc/client.js";
-import { type AgentKind, AgentProcess, rpcPort } from "../../test/support/harness/agent-process.js";
-import { resolveCommand } from "./kinds.js";
+import { assert } from "../../src/base/errors.ts";
+import { RpcClient } from "../../src/rpc/client.ts";
+import { type AgentKind, AgentProcess, rpcPort } from "../../test/support/harness/agent-process.ts";
+import { resolveCommand } from "./kinds.ts";
 
 /** RPC timeout in ms. It is generous because the benchmarks overload the agent. */
 const rpcTimeout = 60_000;

@@ -1,10 +1,10 @@
-import type { AgentKind } from "../../test/support/harness/agent-process.js";
-import { gossipPort } from "../../test/support/harness/agent-process.js";
-import { freshNet } from "../../test/support/harness/loopback.js";
-import { pause, pollUntil } from "../../test/support/harness/waiting.js";
-import type { Host } from "../../test/traffic/support/network.js";
-import { type AgentOptions, BenchAgent } from "./bench-agent.js";
-import { MemberWatcher } from "./member-watcher.js";
+import type { AgentKind } from "../../test/support/harness/agent-process.ts";
+import { gossipPort } from "../../test/support/harness/agent-process.ts";
+import { freshNet } from "../../test/support/harness/loopback.ts";
+import { pause, pollUntil } from "../../test/support/harness/waiting.ts";
+import type { Host } from "../../test/traffic/support/network.ts";
+import { type AgentOptions, BenchAgent } from "./bench-agent.ts";
+import { MemberWatcher } from "./member-watcher.ts";
 
 /** Number of agents to start concurrently. More would only compete for CPU. */
 const batchSize = 5;

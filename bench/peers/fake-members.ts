@@ -2,17 +2,17 @@ import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
 import { createServer as createHttpServer } from "node:http";
 import { connect, createServer, type Server } from "node:net";
-import { openPacket } from "../../src/wire/envelope.js";
-import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
-import { decodeSerfMessage, encodeSerfMessage, encodeTags } from "../../src/wire/serf-codec.js";
+import { openPacket } from "../../src/wire/envelope.ts";
+import { decodePacket, encodePacketMessage } from "../../src/wire/packet.ts";
+import { decodeSerfMessage, encodeSerfMessage, encodeTags } from "../../src/wire/serf-codec.ts";
 import {
   encodeStreamMessage,
   StreamReader,
   type StreamSealOptions,
-} from "../../src/wire/stream.js";
-import type { PushNodeState } from "../../src/wire/swim-messages.js";
-import { gossipPort } from "../../test/support/harness/agent-process.js";
-import { freshNet } from "../../test/support/harness/loopback.js";
+} from "../../src/wire/stream.ts";
+import type { PushNodeState } from "../../src/wire/swim-messages.ts";
+import { gossipPort } from "../../test/support/harness/agent-process.ts";
+import { freshNet } from "../../test/support/harness/loopback.ts";
 
 /** The memberlist and Serf protocol versions that both implementations advertise. */
 const versions = Uint8Array.of(1, 5, 2, 2, 5, 5);

@@ -1,5 +1,5 @@
 import { spawnSync } from "node:child_process";
-import { type AgentKind, agentCommands } from "../../test/support/harness/agent-process.js";
+import { type AgentKind, agentCommands } from "../../test/support/harness/agent-process.ts";
 
 /** The implementations under comparison. */
 export const kinds = ["serf", "gossipd"] as const;

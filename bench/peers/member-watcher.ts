@@ -1,4 +1,4 @@
-import type { BenchAgent } from "./bench-agent.js";
+import type { BenchAgent } from "./bench-agent.ts";
 
 export type ChangeKind = "join" | "leave" | "failed";
 

@@ -1,8 +1,8 @@
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
-import { MsgpackStreamReader, packMsgpackValues } from "../../src/rpc/framing.js";
-import { rpcPort } from "../../test/support/harness/agent-process.js";
-import { withDeadline } from "../../test/support/harness/waiting.js";
+import { MsgpackStreamReader, packMsgpackValues } from "../../src/rpc/framing.ts";
+import { rpcPort } from "../../test/support/harness/agent-process.ts";
+import { withDeadline } from "../../test/support/harness/waiting.ts";
 
 /** A fixed sequence number keeps all responses the same length. */
 const seq = 7;

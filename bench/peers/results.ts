@@ -1,6 +1,6 @@
-import { ratio, type Summary, summarize } from "../statistics.js";
-import type { Candidate } from "./kinds.js";
-import { type Metric, type MetricName, metrics, type Sample, type Target } from "./metrics.js";
+import { ratio, type Summary, summarize } from "../statistics.ts";
+import type { Candidate } from "./kinds.ts";
+import { type Metric, type MetricName, metrics, type Sample, type Target } from "./metrics.ts";
 
 /** All samples of one metric under one condition. */
 export interface Row {

@@ -1,6 +1,6 @@
-import type { BenchCluster } from "./bench-cluster.js";
-import type { Candidate } from "./kinds.js";
-import type { Sample } from "./metrics.js";
+import type { BenchCluster } from "./bench-cluster.ts";
+import type { Candidate } from "./kinds.ts";
+import type { Sample } from "./metrics.ts";
 
 /** A scenario that measures individual processes. It interleaves the candidates itself. */
 export interface SingleAgentScenario {

@@ -1,6 +1,6 @@
-import type { Summary } from "../statistics.js";
-import { type Metric, metrics } from "./metrics.js";
-import { type Comparison, compare, type Failure, type Row } from "./results.js";
+import type { Summary } from "../statistics.ts";
+import { type Metric, metrics } from "./metrics.ts";
+import { type Comparison, compare, type Failure, type Row } from "./results.ts";
 
 const header = [
   "Metric",

@@ -2,25 +2,25 @@ import { spawnSync } from "node:child_process";
 import { readFileSync, statSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
-import type { Millis } from "../../src/base/units.js";
-import { exitOnSignals, type ManagedProcess } from "../../test/support/harness/managed-process.js";
-import { createTempDir, removeTempDir } from "../../test/support/harness/temp-dir.js";
-import { eventually, pause } from "../../test/support/harness/waiting.js";
-import type { Network } from "../../test/traffic/support/network.js";
-import { withCpuLock } from "../failover/cpu-lock.js";
-import { withNetwork } from "../failover/network.js";
-import { readVersion } from "../peers/kinds.js";
-import { parseInteger } from "../peers/options.js";
-import { readMemory } from "../peers/proc.js";
+import type { Millis } from "../../src/base/units.ts";
+import { exitOnSignals, type ManagedProcess } from "../../test/support/harness/managed-process.ts";
+import { createTempDir, removeTempDir } from "../../test/support/harness/temp-dir.ts";
+import { eventually, pause } from "../../test/support/harness/waiting.ts";
+import type { Network } from "../../test/traffic/support/network.ts";
+import { withCpuLock } from "../failover/cpu-lock.ts";
+import { withNetwork } from "../failover/network.ts";
+import { readVersion } from "../peers/kinds.ts";
+import { parseInteger } from "../peers/options.ts";
+import { readMemory } from "../peers/proc.ts";
 import {
   type ClusterLayout,
   createConsulDiscovery,
   createGossipdDiscovery,
   type Discovery,
   serverListFile,
-} from "./discovery.js";
-import { SampleTable } from "./sample-table.js";
-import { SiteServer } from "./site-server.js";
+} from "./discovery.ts";
+import { SampleTable } from "./sample-table.ts";
+import { SiteServer } from "./site-server.ts";
 
 export const consulUsage = `  consul [--consul PROGRAM] [--rounds 3]
       Measure the time until a change of a web server reaches a balancer's script, and the agents'

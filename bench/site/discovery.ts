@@ -1,8 +1,8 @@
-import { AgentProcess } from "../../test/support/harness/agent-process.js";
-import { ManagedProcess } from "../../test/support/harness/managed-process.js";
-import type { Host } from "../../test/traffic/support/network.js";
-import { resolveCommand } from "../peers/kinds.js";
-import { applicationPort, type SiteServer } from "./site-server.js";
+import { AgentProcess } from "../../test/support/harness/agent-process.ts";
+import { ManagedProcess } from "../../test/support/harness/managed-process.ts";
+import type { Host } from "../../test/traffic/support/network.ts";
+import { resolveCommand } from "../peers/kinds.ts";
+import { applicationPort, type SiteServer } from "./site-server.ts";
 
 export interface ClusterLayout {
   /** The host that all agents join. It runs Consul's server, or a plain gossipd agent. */

@@ -1,17 +1,17 @@
 import { parseArgs } from "node:util";
-import type { Millis } from "../../src/base/units.js";
-import { AgentProcess } from "../../test/support/harness/agent-process.js";
-import { exitOnSignals, ManagedProcess } from "../../test/support/harness/managed-process.js";
-import { eventually, pause } from "../../test/support/harness/waiting.js";
-import { LoadGenerator } from "../../test/traffic/support/load-client.js";
-import type { LoadReport } from "../../test/traffic/support/load-recorder.js";
-import type { Network } from "../../test/traffic/support/network.js";
-import { Recipe, type RecipeName } from "../../test/traffic/support/recipe.js";
-import { withNetwork } from "../failover/network.js";
-import { readVersion, resolveCommand } from "../peers/kinds.js";
-import { parseInteger } from "../peers/options.js";
-import { SampleTable } from "./sample-table.js";
-import { applicationPort, type Fault, SiteServer } from "./site-server.js";
+import type { Millis } from "../../src/base/units.ts";
+import { AgentProcess } from "../../test/support/harness/agent-process.ts";
+import { exitOnSignals, ManagedProcess } from "../../test/support/harness/managed-process.ts";
+import { eventually, pause } from "../../test/support/harness/waiting.ts";
+import { LoadGenerator } from "../../test/traffic/support/load-client.ts";
+import type { LoadReport } from "../../test/traffic/support/load-recorder.ts";
+import type { Network } from "../../test/traffic/support/network.ts";
+import { Recipe, type RecipeName } from "../../test/traffic/support/recipe.ts";
+import { withNetwork } from "../failover/network.ts";
+import { readVersion, resolveCommand } from "../peers/kinds.ts";
+import { parseInteger } from "../peers/options.ts";
+import { SampleTable } from "./sample-table.ts";
+import { applicationPort, type Fault, SiteServer } from "./site-server.ts";
 
 export const overloadUsage = `  overload [--rounds 2]
       Count the requests that HAProxy serves and loses in a traffic surge and with a slow or locked

@@ -1,6 +1,6 @@
-import { formatMarkdownTable } from "../markdown-table.js";
-import { formatSummary } from "../peers/tables.js";
-import { summarize } from "../statistics.js";
+import { formatMarkdownTable } from "../markdown-table.ts";
+import { formatSummary } from "../peers/tables.ts";
+import { summarize } from "../statistics.ts";
 
 /** Collects the samples of several set-ups, and formats each cell as `median (min-max)`. */
 export class SampleTable {

@@ -1,14 +1,14 @@
-import { assert } from "../../src/base/errors.js";
-import { randomIntBelow, SeededRandom } from "../../src/base/random.js";
-import { type Instant, type Millis, seconds } from "../../src/base/units.js";
-import type { SerfEvent } from "../../src/serf/events.js";
+import { assert } from "../../src/base/errors.ts";
+import { randomIntBelow, SeededRandom } from "../../src/base/random.ts";
+import { type Instant, type Millis, seconds } from "../../src/base/units.ts";
+import type { SerfEvent } from "../../src/serf/events.ts";
 import {
   ClusterSimulator,
   type SimNode,
   type SimNodeConfig,
-} from "../../src/sim/engine/cluster-simulator.js";
-import { defaultNetworkConditions } from "../../src/sim/engine/network.js";
-import { timingProfiles } from "../../src/swim/config.js";
+} from "../../src/sim/engine/cluster-simulator.ts";
+import { defaultNetworkConditions } from "../../src/sim/engine/network.ts";
+import { timingProfiles } from "../../src/swim/config.ts";
 
 /** The update to broadcast: a user event, a tag change or a leave. */
 export type BroadcastKind = "event" | "tags" | "leave";

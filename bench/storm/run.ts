@@ -1,7 +1,7 @@
 import { parseArgs } from "node:util";
-import { computePercentiles } from "../../src/sim/engine/scenario/quantiles.js";
-import { type BroadcastKind, measureDissemination } from "./dissemination.js";
-import { memberlistConfig, runStorm, type StormOptions } from "./storm.js";
+import { computePercentiles } from "../../src/sim/engine/scenario/quantiles.ts";
+import { type BroadcastKind, measureDissemination } from "./dissemination.ts";
+import { memberlistConfig, runStorm, type StormOptions } from "./storm.ts";
 
 export const stormUsage = `  storm [--members 10,50,100] [--seeds 100] [--idle-members 5,6,8,9,10,50] [--broadcasts 2000]
       Measure convergence after a join storm, and the delivery of broadcasts in an idle cluster.

@@ -1,13 +1,13 @@
-import { assert } from "../../src/base/errors.js";
-import { SeededRandom } from "../../src/base/random.js";
-import { type Instant, type Millis, minutes, seconds } from "../../src/base/units.js";
+import { assert } from "../../src/base/errors.ts";
+import { SeededRandom } from "../../src/base/random.ts";
+import { type Instant, type Millis, minutes, seconds } from "../../src/base/units.ts";
 import {
   ClusterSimulator,
   type SimNodeConfig,
   type SimulationObserver,
-} from "../../src/sim/engine/cluster-simulator.js";
-import { defaultNetworkConditions } from "../../src/sim/engine/network.js";
-import { noGossipExtensions } from "../../src/swim/config.js";
+} from "../../src/sim/engine/cluster-simulator.ts";
+import { defaultNetworkConditions } from "../../src/sim/engine/network.ts";
+import { noGossipExtensions } from "../../src/swim/config.ts";
 
 /** Config for a node that disseminates updates like memberlist, and therefore like Serf. */
 export const memberlistConfig: SimNodeConfig = { gossipExtensions: noGossipExtensions };

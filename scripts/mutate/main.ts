@@ -7,11 +7,11 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } 
 import { tmpdir } from "node:os";
 import { join, relative } from "node:path";
 import { parseArgs } from "node:util";
-import { SeededRandom, shuffle } from "../../src/base/random.js";
-import { findMutants } from "./mutants.js";
-import { printMessage } from "./print.js";
-import type { Plan } from "./protocol.js";
-import { fillSandbox, runInSandbox } from "./sandbox.js";
+import { SeededRandom, shuffle } from "../../src/base/random.ts";
+import { findMutants } from "./mutants.ts";
+import { printMessage } from "./print.ts";
+import type { Plan } from "./protocol.ts";
+import { fillSandbox, runInSandbox } from "./sandbox.ts";
 
 const usage = `Usage: npm run mutate -- [OPTION...] PATH...
 

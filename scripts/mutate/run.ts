@@ -2,10 +2,10 @@
 
 import { readFileSync } from "node:fs";
 import { createVitest } from "vitest/node";
-import { MutantTester, type Outcome } from "./mutant-tester.js";
-import type { Mutant } from "./mutants.js";
-import { printMessage, printResult } from "./print.js";
-import { type Plan, planFile } from "./protocol.js";
+import { MutantTester, type Outcome } from "./mutant-tester.ts";
+import type { Mutant } from "./mutants.ts";
+import { printMessage, printResult } from "./print.ts";
+import { type Plan, planFile } from "./protocol.ts";
 
 /**
  * The `mock` project imports the sources, which contain no mutants. The tests of the other projects

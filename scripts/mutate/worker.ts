@@ -8,7 +8,7 @@ import { connect } from "node:net";
 import { createInterface } from "node:readline";
 import { type RunnerTask, type RunnerTestCase, TestRunner, vi } from "vitest";
 import { startTests } from "vitest/internal/browser";
-import { type Reply, type Request, socketFile, type TestCoverage } from "./protocol.js";
+import { type Reply, type Request, socketFile, type TestCoverage } from "./protocol.ts";
 
 let activeMutant: number | undefined;
 let reached = new Set<number>();

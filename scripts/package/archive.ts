@@ -1,9 +1,9 @@
 import { join } from "node:path";
-import { listFiles, normalizeModes } from "./files.js";
-import { createLayout } from "./layout.js";
-import { manifest } from "./npm-package.js";
-import { run } from "./programs.js";
-import type { Runtime } from "./runtime.js";
+import { listFiles, normalizeModes } from "./files.ts";
+import { createLayout } from "./layout.ts";
+import { manifest } from "./npm-package.ts";
+import { run } from "./programs.ts";
+import type { Runtime } from "./runtime.ts";
 
 /** Builds the archive for /usr/local in `directory`, and returns its path. */
 export async function buildArchive(runtime: Runtime, directory: string): Promise<string> {

@@ -1,11 +1,11 @@
 import { cpSync, mkdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { gzipSync } from "node:zlib";
-import { formatChecksums, listFiles, normalizeModes, writeFile } from "./files.js";
-import { createLayout } from "./layout.js";
-import { checkout, manifest } from "./npm-package.js";
-import { run } from "./programs.js";
-import type { Runtime } from "./runtime.js";
+import { formatChecksums, listFiles, normalizeModes, writeFile } from "./files.ts";
+import { createLayout } from "./layout.ts";
+import { checkout, manifest } from "./npm-package.ts";
+import { run } from "./programs.ts";
+import type { Runtime } from "./runtime.ts";
 
 /**
  * The variables are those of Debian's own tools. The field requires an address, and the project has

@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
-import { run } from "./programs.js";
+import { run } from "./programs.ts";
 
 /** Returns the checksums of `files` in the format of md5sum and sha256sum. */
 export function formatChecksums(

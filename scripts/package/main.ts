@@ -11,13 +11,13 @@ import {
 import { tmpdir } from "node:os";
 import { basename, join, resolve } from "node:path";
 import { parseArgs } from "node:util";
-import { buildArchive } from "./archive.js";
-import { buildDeb } from "./deb.js";
-import { getEndOfLifeWarning } from "./end-of-life.js";
-import { formatChecksums } from "./files.js";
-import { checkout } from "./npm-package.js";
-import { PackagingError } from "./programs.js";
-import { collectRuntime } from "./runtime.js";
+import { buildArchive } from "./archive.ts";
+import { buildDeb } from "./deb.ts";
+import { getEndOfLifeWarning } from "./end-of-life.ts";
+import { formatChecksums } from "./files.ts";
+import { checkout } from "./npm-package.ts";
+import { PackagingError } from "./programs.ts";
+import { collectRuntime } from "./runtime.ts";
 
 const usage = `Usage: npm run package -- [--node PATH] [--out DIR] [--only archive|deb]
 

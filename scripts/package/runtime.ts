@@ -2,9 +2,9 @@
 
 import { existsSync, mkdirSync, readdirSync, readFileSync, realpathSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
-import { isSupportedNodeVersion, minNodeVersion } from "../../src/system/node-version.js";
-import { readArchitecture } from "./architecture.js";
-import { optional, PackagingError, run } from "./programs.js";
+import { isSupportedNodeVersion, minNodeVersion } from "../../src/system/node-version.ts";
+import { readArchitecture } from "./architecture.ts";
+import { optional, PackagingError, run } from "./programs.ts";
 
 /** The paths of the collected files, which still use the build machine's C library. */
 export interface Runtime {

@@ -1,6 +1,6 @@
-import { formatAddress } from "../base/cluster/address.js";
-import type { AgentContext } from "./context.js";
-import type { BannerEntry } from "./log/agent-output.js";
+import { formatAddress } from "../base/cluster/address.ts";
+import type { AgentContext } from "./context.ts";
+import type { BannerEntry } from "./log/agent-output.ts";
 
 /** Returns the startup banner. Labels are aligned as in Serf. */
 export function getBanner({

@@ -1,7 +1,7 @@
-import { CoalescedTask } from "../base/coalesced-task.js";
-import { replaceFile } from "../system/files/replace-file.js";
-import { wrapSystemErrorAsync } from "../system/system-errors.js";
-import { resultFileEnvVariable } from "./config/environment-layer.js";
+import { CoalescedTask } from "../base/coalesced-task.ts";
+import { replaceFile } from "../system/files/replace-file.ts";
+import { wrapSystemErrorAsync } from "../system/system-errors.ts";
+import { resultFileEnvVariable } from "./config/environment-layer.ts";
 
 /** Reports that the start or a reload has finished, with these errors. Rejects with `OperatorError`. */
 export type ResultWriter = (errors: readonly string[]) => Promise<void>;

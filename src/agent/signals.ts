@@ -1,4 +1,4 @@
-import type { Settings } from "./config/settings.js";
+import type { Settings } from "./config/settings.ts";
 
 /** The signals that the agent handles, with the Go names that Serf prints for them. */
 export const signalNames = {

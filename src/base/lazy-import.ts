@@ -1,5 +1,5 @@
-import { OperatorError } from "./errors.js";
-import { getErrnoCode } from "./system-errors.js";
+import { OperatorError } from "./errors.ts";
+import { getErrnoCode } from "./system-errors.ts";
 
 /** Error codes that `import` and `require` use for a missing module. */
 const missingCodes = ["ERR_MODULE_NOT_FOUND", "MODULE_NOT_FOUND"];

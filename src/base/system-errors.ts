@@ -1,4 +1,4 @@
-import { getErrorMessage, OperatorError, type OperatorErrorCode } from "./errors.js";
+import { getErrorMessage, OperatorError, type OperatorErrorCode } from "./errors.ts";
 
 /** Go's messages for system errors, which Serf users and their scripts expect. */
 const goErrorMessages: Readonly<Record<string, string>> = {

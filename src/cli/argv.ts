@@ -1,9 +1,9 @@
-import { runIgnoringOperatorError } from "../base/errors.js";
-import { parseGoBoolean, parseGoInteger } from "../base/input/go-flag-values.js";
-import { parseDuration } from "../base/time/duration.js";
-import { type Millis, nanosPerMilli } from "../base/units.js";
-import type { CliCommand, FlagSpec, ParsedArgs } from "./command.js";
-import { AdvisedError } from "./error-advice.js";
+import { runIgnoringOperatorError } from "../base/errors.ts";
+import { parseGoBoolean, parseGoInteger } from "../base/input/go-flag-values.ts";
+import { parseDuration } from "../base/time/duration.ts";
+import { type Millis, nanosPerMilli } from "../base/units.ts";
+import type { CliCommand, FlagSpec, ParsedArgs } from "./command.ts";
+import { AdvisedError } from "./error-advice.ts";
 
 /** Go's maximum duration: 2^63 nanoseconds. */
 const maxDuration: Millis = 2 ** 63 / nanosPerMilli;
@@ -200,7 +200,7 @@ export async function createUnknownSubcommandError(
   name: string,
 ): Promise<UsageError> {
   // The suggestion code is imported lazily, because it is needed only for mistyped commands.
-  const { suggestCommand } = await import("./suggestions.js");
+  const { suggestCommand } = await import("./suggestions.ts");
   const input = `${command.name} ${name}`;
   const siblings = (command.subcommands ?? []).map((subcommand) => subcommand.name);
   const suggestion = suggestCommand(input, siblings);
@@ -216,7 +216,7 @@ export async function suggestClosestName(
   input: string,
   known: readonly { readonly name: string }[],
 ) {
-  const { findClosestMatch } = await import("../base/input/suggest.js");
+  const { findClosestMatch } = await import("../base/input/suggest.ts");
   const names = known.map(({ name }) => name);
   return findClosestMatch(input, names);
 }

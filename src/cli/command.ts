@@ -1,7 +1,7 @@
-import type { CompletionHint } from "../base/input/completion-hint.js";
-import type { Bytes, Millis } from "../base/units.js";
-import type { LostLinesFormatter } from "../system/output/log-file.js";
-import type { Environment } from "../system/processes/process-group.js";
+import type { CompletionHint } from "../base/input/completion-hint.ts";
+import type { Bytes, Millis } from "../base/units.ts";
+import type { LostLinesFormatter } from "../system/output/log-file.ts";
+import type { Environment } from "../system/processes/process-group.ts";
 
 /**
  * The value type of a flag. A `switch` takes a value only as `-flag=value`; other kinds also accept

@@ -1,6 +1,6 @@
-import { OperatorError, type OperatorErrorOptions } from "../base/errors.js";
-import type { Terminal } from "./command.js";
-import { printHints } from "./hints/print-hints.js";
+import { OperatorError, type OperatorErrorOptions } from "../base/errors.ts";
+import type { Terminal } from "./command.ts";
+import { printHints } from "./hints/print-hints.ts";
 
 /** A `remedy` is part of the error and is always printed, whereas a `hint` needs a terminal. */
 export interface ErrorAdvice {

@@ -1,5 +1,5 @@
-import type { RpcEvent } from "../rpc/api.js";
-import { eventRecordCodec } from "../rpc/messages.js";
+import type { RpcEvent } from "../rpc/api.ts";
+import { eventRecordCodec } from "../rpc/messages.ts";
 
 /**
  * Formats an event as `serf monitor` does, with one line per field and values in Go syntax. Fields

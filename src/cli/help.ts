@@ -1,6 +1,6 @@
 import { Help, Command as HelpPage, Option } from "commander";
-import { type CliCommand, type FlagSpec, getNonInheritedFlags } from "./command.js";
-import { formatColumns } from "./output.js";
+import { type CliCommand, type FlagSpec, getNonInheritedFlags } from "./command.ts";
+import { formatColumns } from "./output.ts";
 
 const width = 80;
 

@@ -1,12 +1,12 @@
 import { fstatSync } from "node:fs";
 import { inspect } from "node:util";
-import { formatSystemError } from "../base/system-errors.js";
-import type { Bytes, Millis } from "../base/units.js";
-import { LogFile, type LostLinesFormatter } from "../system/output/log-file.js";
-import { NonBlockingWriter } from "../system/output/non-blocking-writer.js";
-import { toOutputFile } from "../system/output/output-file.js";
-import { exitAfterFlush, setCrashReporter } from "../system/output/process-exit.js";
-import { isFileStream, type StandardStream } from "./standard-output.js";
+import { formatSystemError } from "../base/system-errors.ts";
+import type { Bytes, Millis } from "../base/units.ts";
+import { LogFile, type LostLinesFormatter } from "../system/output/log-file.ts";
+import { NonBlockingWriter } from "../system/output/non-blocking-writer.ts";
+import { toOutputFile } from "../system/output/output-file.ts";
+import { exitAfterFlush, setCrashReporter } from "../system/output/process-exit.ts";
+import { isFileStream, type StandardStream } from "./standard-output.ts";
 
 /**
  * Maximum time that the process lingers after its command has ended, for example to flush logs to a

@@ -3,9 +3,9 @@ import {
   type FlagSpec,
   getNonInheritedFlags,
   type Subcommand,
-} from "./command.js";
-import { flattenCommandTree, loadCommandTree } from "./completion/command-tree.js";
-import { commandRegistry } from "./registry.js";
+} from "./command.ts";
+import { flattenCommandTree, loadCommandTree } from "./completion/command-tree.ts";
+import { commandRegistry } from "./registry.ts";
 
 /** Renders the gossipd(1) manual page in man(7) format from the help of every command. */
 export async function renderManPage(version: string): Promise<string> {

@@ -1,9 +1,9 @@
-import { OperatorError } from "../base/errors.js";
-import { pluralize } from "../base/text/format-text.js";
-import { hours, type Millis, seconds } from "../base/units.js";
-import type { ProfileName, SimulationJob } from "../sim/report/job.js";
-import { defineFlags, type ParsedArgs } from "./command.js";
-import { outputFormatFlag } from "./output.js";
+import { OperatorError } from "../base/errors.ts";
+import { pluralize } from "../base/text/format-text.ts";
+import { hours, type Millis, seconds } from "../base/units.ts";
+import type { ProfileName, SimulationJob } from "../sim/report/job.ts";
+import { defineFlags, type ParsedArgs } from "./command.ts";
+import { outputFormatFlag } from "./output.ts";
 
 /**
  * Network presets. One-way delay in milliseconds is `latency` plus up to `jitter`, and a fraction

@@ -1,4 +1,4 @@
-import type { Terminal } from "./command.js";
+import type { Terminal } from "./command.ts";
 
 /** A single-line progress display on stderr. It does nothing if stderr is not a TTY. */
 export class StatusLine {

@@ -1,4 +1,4 @@
-import { findClosestMatch } from "../base/input/suggest.js";
+import { findClosestMatch } from "../base/input/suggest.ts";
 
 /**
  * For each command, the names that users are likely to try instead: the opposite of another command,

@@ -1,8 +1,8 @@
-import { formatIp } from "../base/cluster/address.js";
-import type { Resolution, ResolvedPlace } from "../observe/resolution.js";
-import type { DnsNameIndex } from "./name-index.js";
-import { escapeBackslashes } from "./names.js";
-import type { DnsTarget } from "./targets.js";
+import { formatIp } from "../base/cluster/address.ts";
+import type { Resolution, ResolvedPlace } from "../observe/resolution.ts";
+import type { DnsNameIndex } from "./name-index.ts";
+import { escapeBackslashes } from "./names.ts";
+import type { DnsTarget } from "./targets.ts";
 
 /**
  * Resolves `name` as the DNS server would, and explains why each candidate member is included or

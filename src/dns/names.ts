@@ -4,9 +4,9 @@
  * backslash inside a label is written as a decimal escape (RFC 4343 section 2.1). Every dot in the
  * text therefore separates two labels.
  */
-import { maxDnsNameLength } from "../base/text/dns-name.js";
-import type { Bytes } from "../base/units.js";
-import { decodeText, encodeText } from "../wire/text.js";
+import { maxDnsNameLength } from "../base/text/dns-name.ts";
+import type { Bytes } from "../base/units.ts";
+import { decodeText, encodeText } from "../wire/text.ts";
 
 const nonAsciiPattern = /[\u0080-\uffff]/;
 

@@ -1,12 +1,12 @@
-import type { Bytes } from "../base/units.js";
-import { decodeLabel } from "./names.js";
+import type { Bytes } from "../base/units.ts";
+import { decodeLabel } from "./names.ts";
 import {
   type DnsRecord,
   type DnsRecordTypeName,
   dnsRecordTypeCodes,
   dnssecOkFlag,
   optRecordType,
-} from "./records.js";
+} from "./records.ts";
 
 export interface DnsQuestion {
   readonly name: string;

@@ -1,4 +1,4 @@
-import type { Bytes } from "../base/units.js";
+import type { Bytes } from "../base/units.ts";
 
 /**
  * The supported record and query types. Questions of other types are parsed, but their records are

@@ -1,8 +1,8 @@
-import { binarySearch } from "../base/collections.js";
-import { type RandomSource, randomIntBelow, shuffle } from "../base/random.js";
-import type { Bytes } from "../base/units.js";
-import type { DnsNameIndex, DnsTargetMatch } from "./name-index.js";
-import { foldCase } from "./names.js";
+import { binarySearch } from "../base/collections.ts";
+import { type RandomSource, randomIntBelow, shuffle } from "../base/random.ts";
+import type { Bytes } from "../base/units.ts";
+import type { DnsNameIndex, DnsTargetMatch } from "./name-index.ts";
+import { foldCase } from "./names.ts";
 import {
   type DnsHeader,
   type DnsQuery,
@@ -11,21 +11,21 @@ import {
   emptyQuestionSection,
   readDnsHeader,
   readDnsQuery,
-} from "./read-message.js";
-import { type DnsRecord, type DnsRecordTypeName, dnsClassInternet } from "./records.js";
+} from "./read-message.ts";
+import { type DnsRecord, type DnsRecordTypeName, dnsClassInternet } from "./records.ts";
 import {
   computeHashRingPosition,
   type DnsTarget,
   type DnsTargetSet,
   type TargetRecordType,
-} from "./targets.js";
+} from "./targets.ts";
 import {
   getDnsRecordBytes,
   maxDnsMessageBytes,
   type OutgoingDnsMessage,
   optRecordBytes,
   writeDnsMessage,
-} from "./write-message.js";
+} from "./write-message.ts";
 
 /** The data from which the DNS server responds. */
 export interface DnsZone {

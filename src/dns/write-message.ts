@@ -1,6 +1,6 @@
-import type { Bytes } from "../base/units.js";
-import { encodeLabel } from "./names.js";
-import { dnsHeaderBytes, type QuestionSection } from "./read-message.js";
+import type { Bytes } from "../base/units.ts";
+import { encodeLabel } from "./names.ts";
+import { dnsHeaderBytes, type QuestionSection } from "./read-message.ts";
 import {
   type DnsRecord,
   type DnsRecordTypeName,
@@ -8,7 +8,7 @@ import {
   dnsRecordTypeCodes,
   dnssecOkFlag,
   optRecordType,
-} from "./records.js";
+} from "./records.ts";
 
 export interface OutgoingDnsMessage {
   readonly id: number;

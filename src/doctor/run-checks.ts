@@ -1,22 +1,22 @@
-import { formatHostPort } from "../base/cluster/address.js";
-import { groupBy } from "../base/collections.js";
-import { asOperatorErrorOrRethrow, OperatorError } from "../base/errors.js";
-import { resolvesWithin } from "../system/timers.js";
-import { createProxyCheckGroups } from "./balancer/check-groups.js";
-import { fetchTrafficHeadlines } from "./balancer/traffic.js";
-import { checkKeepalived } from "./balancer/virtual-ip.js";
+import { formatHostPort } from "../base/cluster/address.ts";
+import { groupBy } from "../base/collections.ts";
+import { asOperatorErrorOrRethrow, OperatorError } from "../base/errors.ts";
+import { resolvesWithin } from "../system/timers.ts";
+import { createProxyCheckGroups } from "./balancer/check-groups.ts";
+import { fetchTrafficHeadlines } from "./balancer/traffic.ts";
+import { checkKeepalived } from "./balancer/virtual-ip.ts";
 import {
   type AgentConnection,
   checkAgent,
   openAgentConnection,
-} from "./cluster/agent-connection.js";
-import { checkDnsResolution } from "./cluster/dns.js";
-import { checkCluster } from "./cluster/membership.js";
-import { checkAgentSeeds, checkSeeds } from "./cluster/seeds.js";
-import { type Finding, FindingCollector, quotePath, withRpcAddress } from "./finding.js";
-import { type ConfiguredHandler, checkHandler, checkHandlerRuns } from "./handlers/handlers.js";
-import { checkPortsAvailable } from "./host/ports.js";
-import { systemSearchPath } from "./host/programs.js";
+} from "./cluster/agent-connection.ts";
+import { checkDnsResolution } from "./cluster/dns.ts";
+import { checkCluster } from "./cluster/membership.ts";
+import { checkAgentSeeds, checkSeeds } from "./cluster/seeds.ts";
+import { type Finding, FindingCollector, quotePath, withRpcAddress } from "./finding.ts";
+import { type ConfiguredHandler, checkHandler, checkHandlerRuns } from "./handlers/handlers.ts";
+import { checkPortsAvailable } from "./host/ports.ts";
+import { systemSearchPath } from "./host/programs.ts";
 import {
   type AgentConfigSummary,
   type ConfigProblem,
@@ -24,9 +24,9 @@ import {
   type DoctorOptions,
   type DoctorReport,
   defaultRpcAddress,
-} from "./options.js";
-import { checkServiceCanStart } from "./startup/agent-start.js";
-import { checkApplication, dropForeignPid } from "./startup/application.js";
+} from "./options.ts";
+import { checkServiceCanStart } from "./startup/agent-start.ts";
+import { checkApplication, dropForeignPid } from "./startup/application.ts";
 
 /** Runs all applicable checks concurrently and collects their findings. */
 export async function runDoctorChecks(options: DoctorOptions): Promise<DoctorReport> {

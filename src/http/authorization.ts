@@ -1,7 +1,7 @@
-import { createTokenVerifier, getClientIp } from "../rpc/listener.js";
-import { isLocalClient, mayBeForwarded } from "../system/network/local-client.js";
-import { HttpError } from "./http-error.js";
-import type { HttpExchange } from "./route.js";
+import { createTokenVerifier, getClientIp } from "../rpc/listener.ts";
+import { isLocalClient, mayBeForwarded } from "../system/network/local-client.ts";
+import { HttpError } from "./http-error.ts";
+import type { HttpExchange } from "./route.ts";
 
 const bearerChallenge = 'Bearer realm="gossipd"';
 

@@ -1,15 +1,15 @@
 import { isUtf8 } from "node:buffer";
 import { randomBytes } from "node:crypto";
-import type { InferFields } from "../base/json/json-schema.js";
-import type { AgentEvent } from "../observe/agent-event.js";
-import type { EventHistoryEntry } from "../observe/event-history.js";
+import type { InferFields } from "../base/json/json-schema.ts";
+import type { AgentEvent } from "../observe/agent-event.ts";
+import type { EventHistoryEntry } from "../observe/event-history.ts";
 import type {
   HistoryEntryJson,
   payloadFields,
   ServerSentEvents,
-} from "../observe/server-sent-events.js";
-import type { AgentStreamEvent } from "../rpc/api.js";
-import type { HttpServerDeps } from "./host.js";
+} from "../observe/server-sent-events.ts";
+import type { AgentStreamEvent } from "../rpc/api.ts";
+import type { HttpServerDeps } from "./host.ts";
 
 /** Maximum number of members per event. Larger batches are split to bound the event size. */
 const membersPerEvent = 50;

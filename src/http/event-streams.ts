@@ -1,7 +1,7 @@
 import type { ServerResponse } from "node:http";
-import type { EventReplayBuffer, EventStreamResumePoint } from "./event-replay-buffer.js";
-import type { HttpLimits } from "./host.js";
-import { HttpError } from "./http-error.js";
+import type { EventReplayBuffer, EventStreamResumePoint } from "./event-replay-buffer.ts";
+import type { HttpLimits } from "./host.ts";
+import { HttpError } from "./http-error.ts";
 
 /**
  * Approximate number of characters per socket write. This bounds the data buffered for a slow

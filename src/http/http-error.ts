@@ -1,4 +1,4 @@
-import * as json from "../base/json/json-schema.js";
+import * as json from "../base/json/json-schema.ts";
 
 const httpErrorCodes = {
   400: "bad_request",

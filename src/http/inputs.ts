@@ -1,8 +1,8 @@
 import { isUtf8 } from "node:buffer";
-import { isNonNegativeInteger, isObject, tryParseJson } from "../base/json/json-object.js";
-import * as json from "../base/json/json-schema.js";
-import { HttpError } from "./http-error.js";
-import type { QueryParameter, QueryParameterSpecs, RouteContext } from "./route.js";
+import { isNonNegativeInteger, isObject, tryParseJson } from "../base/json/json-object.ts";
+import * as json from "../base/json/json-schema.ts";
+import { HttpError } from "./http-error.ts";
+import type { QueryParameter, QueryParameterSpecs, RouteContext } from "./route.ts";
 
 export const queryParamParsers = {
   text: (description: string): QueryParameter<string> => ({

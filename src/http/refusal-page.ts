@@ -1,6 +1,6 @@
 import { html } from "hono/html";
-import type { HttpError } from "./http-error.js";
-import type { RouteContext } from "./route.js";
+import type { HttpError } from "./http-error.ts";
+import type { RouteContext } from "./route.ts";
 
 /** Whether `error` refuses access to a browser that is opening a page, as opposed to a script. */
 export function isRefusedBrowser({ req }: RouteContext, { status }: HttpError): boolean {

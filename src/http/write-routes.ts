@@ -1,20 +1,20 @@
-import * as json from "../base/json/json-schema.js";
-import { handlerRerunSchema } from "../observe/handler-run.js";
-import { payloadFields } from "../observe/server-sent-events.js";
-import type { RpcQueryParams } from "../rpc/api.js";
-import { queryInProcess } from "../rpc/query-members.js";
-import { lbCommandSchema } from "./component-schemas.js";
-import { toPayloadJson } from "./event-replay-buffer.js";
-import { HttpError } from "./http-error.js";
-import { readBodyFields, readJsonBodyText } from "./inputs.js";
-import { callIntrospectionMethod, loadScriptRedactor, requireLbStatus } from "./read-routes.js";
+import * as json from "../base/json/json-schema.ts";
+import { handlerRerunSchema } from "../observe/handler-run.ts";
+import { payloadFields } from "../observe/server-sent-events.ts";
+import type { RpcQueryParams } from "../rpc/api.ts";
+import { queryInProcess } from "../rpc/query-members.ts";
+import { lbCommandSchema } from "./component-schemas.ts";
+import { toPayloadJson } from "./event-replay-buffer.ts";
+import { HttpError } from "./http-error.ts";
+import { readBodyFields, readJsonBodyText } from "./inputs.ts";
+import { callIntrospectionMethod, loadScriptRedactor, requireLbStatus } from "./read-routes.ts";
 import {
   definePostRoute,
   type HttpRoute,
   notFoundResponse,
   type RouteContext,
   sendJson,
-} from "./route.js";
+} from "./route.ts";
 
 /** Maximum query timeout or wait over HTTP. Longer queries require an RPC client. */
 const maxWaitMillis = 60_000;

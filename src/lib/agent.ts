@@ -1,10 +1,10 @@
 /// <reference lib="esnext.disposable" preserve="true" />
-import type { Agent as Embedded } from "../agent/agent.js";
-import type { KeyOperation } from "../base/cluster/key-report.js";
-import type { Resolution } from "../observe/resolution.js";
-import type { RpcApi } from "../rpc/api.js";
-import { queryInProcess } from "../rpc/query-members.js";
-import type { AgentOptions } from "./agent-options.js";
+import type { Agent as Embedded } from "../agent/agent.ts";
+import type { KeyOperation } from "../base/cluster/key-report.ts";
+import type { Resolution } from "../observe/resolution.ts";
+import type { RpcApi } from "../rpc/api.ts";
+import { queryInProcess } from "../rpc/query-members.ts";
+import type { AgentOptions } from "./agent-options.ts";
 import {
   type Payload,
   validateBoolean,
@@ -12,7 +12,7 @@ import {
   validateStringArray,
   validateStringRecord,
   validateUserEventArgs,
-} from "./arguments.js";
+} from "./arguments.ts";
 import {
   callWithRpcCode,
   iterateQueryReplies,
@@ -23,10 +23,10 @@ import {
   toPublicStats,
   toRpcMemberFilter,
   toRpcQuery,
-} from "./conversions.js";
-import { type EventName, type EventOf, type Listener, validateSubscription } from "./events.js";
-import { AgentLifecycle } from "./lifecycle.js";
-import { ListenerRegistry } from "./listener-registry.js";
+} from "./conversions.ts";
+import { type EventName, type EventOf, type Listener, validateSubscription } from "./events.ts";
+import { AgentLifecycle } from "./lifecycle.ts";
+import { ListenerRegistry } from "./listener-registry.ts";
 import {
   type Coordinate,
   estimateRtt,
@@ -34,9 +34,9 @@ import {
   type MemberFilter,
   type Stats,
   type StringRecord,
-} from "./members.js";
-import { checkNodeVersion } from "./node-version.js";
-import type { KeyReport, QueryOptions, QueryReply } from "./queries.js";
+} from "./members.ts";
+import { checkNodeVersion } from "./node-version.ts";
+import type { KeyReport, QueryOptions, QueryReply } from "./queries.ts";
 
 /**
  * A cluster member that runs inside the current process. It behaves like the agent started by `gossipd agent`.
@@ -80,7 +80,7 @@ export class Agent {
   static async start(options: AgentOptions = {}): Promise<Agent> {
     checkNodeVersion("an embedded agent");
     // Imported lazily so that applications that only use `RpcClient` do not load the agent.
-    const { launchEmbeddedAgent } = await import("./embedded.js");
+    const { launchEmbeddedAgent } = await import("./embedded.ts");
     const listeners = new ListenerRegistry();
     const lifecycle = new AgentLifecycle();
     const embedded = await launchEmbeddedAgent(options, lifecycle, (event) =>

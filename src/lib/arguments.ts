@@ -1,6 +1,6 @@
-import { OperatorError } from "../base/errors.js";
-import { isObject, isStringArray } from "../base/json/json-object.js";
-import type { StringRecord } from "./members.js";
+import { OperatorError } from "../base/errors.ts";
+import { isObject, isStringArray } from "../base/json/json-object.ts";
+import type { StringRecord } from "./members.ts";
 
 /*
  * Runtime validation of the library's arguments. Internal code and the wire encoders trust their

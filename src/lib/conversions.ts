@@ -1,14 +1,14 @@
 // Conversions between the library's public types and the internal RPC types.
 
 import { EventEmitter, on } from "node:events";
-import { formatIp } from "../base/cluster/address.js";
-import type { KeyReport as ClusterKeyReport } from "../base/cluster/key-report.js";
-import type { Member as ClusterMember } from "../base/cluster/member.js";
-import { asOperatorErrorOrRethrow, OperatorError, withDefaultErrorCode } from "../base/errors.js";
-import type * as rpc from "../rpc/api.js";
-import type { RemoteQuery } from "../rpc/client.js";
-import { getRpcErrorCode, parseJoinFailures } from "../rpc/errors.js";
-import { maxQueryTimeout, maxRelayFactor } from "../rpc/messages.js";
+import { formatIp } from "../base/cluster/address.ts";
+import type { KeyReport as ClusterKeyReport } from "../base/cluster/key-report.ts";
+import type { Member as ClusterMember } from "../base/cluster/member.ts";
+import { asOperatorErrorOrRethrow, OperatorError, withDefaultErrorCode } from "../base/errors.ts";
+import type * as rpc from "../rpc/api.ts";
+import type { RemoteQuery } from "../rpc/client.ts";
+import { getRpcErrorCode, parseJoinFailures } from "../rpc/errors.ts";
+import { maxQueryTimeout, maxRelayFactor } from "../rpc/messages.ts";
 import {
   createInvalidArgumentError,
   encodePayload,
@@ -17,10 +17,10 @@ import {
   validateString,
   validateStringArray,
   validateStringRecord,
-} from "./arguments.js";
-import { type ClusterEvent, isMemberEventType } from "./events.js";
-import type { Member, MemberFilter, Stats } from "./members.js";
-import { KeyError, type KeyReport, type QueryOptions, type QueryReply } from "./queries.js";
+} from "./arguments.ts";
+import { type ClusterEvent, isMemberEventType } from "./events.ts";
+import type { Member, MemberFilter, Stats } from "./members.ts";
+import { KeyError, type KeyReport, type QueryOptions, type QueryReply } from "./queries.ts";
 
 export function toPublicMember({ name, address, tags, status }: ClusterMember): Member {
   return {

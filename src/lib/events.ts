@@ -1,12 +1,12 @@
-import { memberEventKinds } from "../base/cluster/member.js";
-import { OperatorError } from "../base/errors.js";
+import { memberEventKinds } from "../base/cluster/member.ts";
+import { OperatorError } from "../base/errors.ts";
 import {
   createInvalidArgumentError,
   type Payload,
   validateFunction,
   validateString,
-} from "./arguments.js";
-import type { Member } from "./members.js";
+} from "./arguments.ts";
+import type { Member } from "./members.ts";
 
 /**
  * Types of membership change. A member joins, leaves gracefully, fails, updates its tags, or is

@@ -9,15 +9,15 @@ export {
   OperatorError,
   type OperatorErrorCode,
   type OperatorErrorOptions,
-} from "../base/errors.js";
+} from "../base/errors.ts";
 export type {
   Resolution,
   ResolvedMember,
   ResolvedPlace,
-} from "../observe/resolution.js";
-export { Agent } from "./agent.js";
-export type { AgentOptions } from "./agent-options.js";
-export type { Payload } from "./arguments.js";
+} from "../observe/resolution.ts";
+export { Agent } from "./agent.ts";
+export type { AgentOptions } from "./agent-options.ts";
+export type { Payload } from "./arguments.ts";
 export type {
   ClusterEvent,
   EventName,
@@ -27,7 +27,7 @@ export type {
   MemberEventType,
   QueryEvent,
   UserEvent,
-} from "./events.js";
+} from "./events.ts";
 export type {
   Coordinate,
   Member,
@@ -35,7 +35,7 @@ export type {
   MemberStatus,
   Stats,
   StringRecord,
-} from "./members.js";
-export type { QueryOptions, QueryReply } from "./queries.js";
-export { KeyError, type KeyReport } from "./queries.js";
-export { type RpcAddress, RpcClient } from "./rpc-client.js";
+} from "./members.ts";
+export type { QueryOptions, QueryReply } from "./queries.ts";
+export { KeyError, type KeyReport } from "./queries.ts";
+export { type RpcAddress, RpcClient } from "./rpc-client.ts";

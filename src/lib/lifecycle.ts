@@ -1,4 +1,4 @@
-import { OperatorError } from "../base/errors.js";
+import { OperatorError } from "../base/errors.ts";
 
 /** Tracks whether an embedded agent is running, and rejects pending operations when it stops. */
 export class AgentLifecycle {

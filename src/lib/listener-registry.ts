@@ -1,11 +1,11 @@
-import { getErrorMessage } from "../base/errors.js";
+import { getErrorMessage } from "../base/errors.ts";
 import {
   type ClusterEvent,
   type EventName,
   type EventOf,
   type Listener,
   matchesEventName,
-} from "./events.js";
+} from "./events.ts";
 
 /**
  * Maximum number of events buffered before {@link ListenerRegistry.flush}. The oldest are dropped

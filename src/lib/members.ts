@@ -1,5 +1,5 @@
-import { estimateRttNanos } from "../base/cluster/coordinate-distance.js";
-import { nanosPerMilli } from "../base/units.js";
+import { estimateRttNanos } from "../base/cluster/coordinate-distance.ts";
+import { nanosPerMilli } from "../base/units.ts";
 
 /** String key-value pairs as a plain object. */
 export type StringRecord = Readonly<Record<string, string>>;

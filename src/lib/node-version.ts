@@ -1,5 +1,5 @@
-import { OperatorError } from "../base/errors.js";
-import { isSupportedNodeVersion, minNodeVersion } from "../system/node-version.js";
+import { OperatorError } from "../base/errors.ts";
+import { isSupportedNodeVersion, minNodeVersion } from "../system/node-version.ts";
 
 /** What a program on an older Node.js can do instead. The archive and the package include their own. */
 const alternatives = {

@@ -1,5 +1,5 @@
-import { OperatorError } from "../base/errors.js";
-import type { StringRecord } from "./members.js";
+import { OperatorError } from "../base/errors.ts";
+import type { StringRecord } from "./members.ts";
 
 /** Options that control which members receive a query and how they respond. */
 export interface QueryOptions {

@@ -1,8 +1,8 @@
 /// <reference lib="esnext.disposable" preserve="true" />
-import { OperatorError } from "../base/errors.js";
-import type { Resolution } from "../observe/resolution.js";
-import type { RpcClient as WireClient } from "../rpc/client.js";
-import type { RpcConnectOptions } from "../rpc/connection.js";
+import { OperatorError } from "../base/errors.ts";
+import type { Resolution } from "../observe/resolution.ts";
+import type { RpcClient as WireClient } from "../rpc/client.ts";
+import type { RpcConnectOptions } from "../rpc/connection.ts";
 import {
   createInvalidArgumentError,
   type Payload,
@@ -12,7 +12,7 @@ import {
   validateStringArray,
   validateStringRecord,
   validateUserEventArgs,
-} from "./arguments.js";
+} from "./arguments.ts";
 import {
   iterateQueryReplies,
   rethrowJoinError,
@@ -22,15 +22,15 @@ import {
   toPublicStats,
   toRpcMemberFilter,
   toRpcQuery,
-} from "./conversions.js";
+} from "./conversions.ts";
 import {
   type EventName,
   type EventOf,
   type Listener,
   matchesEventName,
   validateSubscription,
-} from "./events.js";
-import { invokeListener } from "./listener-registry.js";
+} from "./events.ts";
+import { invokeListener } from "./listener-registry.ts";
 import {
   type Coordinate,
   estimateRtt,
@@ -38,9 +38,9 @@ import {
   type MemberFilter,
   type Stats,
   type StringRecord,
-} from "./members.js";
-import { checkNodeVersion } from "./node-version.js";
-import type { KeyReport, QueryOptions, QueryReply } from "./queries.js";
+} from "./members.ts";
+import { checkNodeVersion } from "./node-version.ts";
+import type { KeyReport, QueryOptions, QueryReply } from "./queries.ts";
 
 /** Address and credentials of an agent's RPC server. */
 export interface RpcAddress {
@@ -79,7 +79,7 @@ export class RpcClient {
   static async connect(options: RpcAddress = {}): Promise<RpcClient> {
     checkNodeVersion("RpcClient");
     const target = parseRpcTarget(options);
-    const wire = await import("../rpc/client.js");
+    const wire = await import("../rpc/client.ts");
     return new RpcClient(await wire.RpcClient.connect(target));
   }
 

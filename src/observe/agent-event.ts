@@ -1,7 +1,7 @@
-import type { MemberEventKind } from "../base/cluster/member.js";
-import type { MemberReadiness } from "../base/cluster/readiness.js";
-import type { Millis } from "../base/units.js";
-import type { SwimObservation } from "../swim/observation.js";
+import type { MemberEventKind } from "../base/cluster/member.ts";
+import type { MemberReadiness } from "../base/cluster/readiness.ts";
+import type { Millis } from "../base/units.ts";
+import type { SwimObservation } from "../swim/observation.ts";
 
 /**
  * An event that an agent observed or caused, as stored in its {@link EventHistory}. Events are

@@ -1,7 +1,7 @@
-import { setLruEntry } from "../base/collections.js";
-import type { Millis } from "../base/units.js";
-import type { ProbeAckedObservation, SwimObservation } from "../swim/observation.js";
-import { type AgentEvent, maxMemberNamesPerEvent } from "./agent-event.js";
+import { setLruEntry } from "../base/collections.ts";
+import type { Millis } from "../base/units.ts";
+import type { ProbeAckedObservation, SwimObservation } from "../swim/observation.ts";
+import { type AgentEvent, maxMemberNamesPerEvent } from "./agent-event.ts";
 
 /** Wall-clock time in milliseconds since the Unix epoch. */
 export type WallTime = number;

@@ -1,4 +1,4 @@
-import type { HandlerRun, HandlerStatus } from "./handler-run.js";
+import type { HandlerRun, HandlerStatus } from "./handler-run.ts";
 
 /**
  * Returns the run because of which a handler counts as failing, if it does. A success for one event

@@ -1,6 +1,6 @@
-import { groupBy } from "../base/collections.js";
-import { getProgramName } from "../base/text/shell-words.js";
-import type { HandlerStatus } from "./handler-run.js";
+import { groupBy } from "../base/collections.ts";
+import { getProgramName } from "../base/text/shell-words.ts";
+import type { HandlerStatus } from "./handler-run.ts";
 
 /** Keeps a name short enough for its ordinal to survive the truncation of metric labels. */
 const maxFiltersLength = 48;

@@ -1,5 +1,5 @@
-import * as json from "../base/json/json-schema.js";
-import type { Millis } from "../base/units.js";
+import * as json from "../base/json/json-schema.ts";
+import type { Millis } from "../base/units.ts";
 
 export type HandlerRun = json.Infer<typeof handlerRunSchema>;
 export type HandlerRunResult = HandlerRun["result"];

@@ -1,6 +1,6 @@
-import { escapeControlCharacters } from "../base/text/escape-controls.js";
-import { pluralize } from "../base/text/format-text.js";
-import type { LocalAgentInfo } from "./member-info.js";
+import { escapeControlCharacters } from "../base/text/escape-controls.ts";
+import { pluralize } from "../base/text/format-text.ts";
+import type { LocalAgentInfo } from "./member-info.ts";
 
 /** The inputs of an agent health check. */
 export interface AgentHealthInput {

@@ -1,5 +1,5 @@
-import { memberStatuses } from "../base/cluster/member.js";
-import * as json from "../base/json/json-schema.js";
+import { memberStatuses } from "../base/cluster/member.ts";
+import * as json from "../base/json/json-schema.ts";
 
 export type MemberInfo = json.Infer<typeof memberInfoSchema>;
 export type LocalAgentInfo = json.Infer<typeof localAgentInfoSchema>;

@@ -1,8 +1,8 @@
-import { memberEventKinds } from "../base/cluster/member.js";
-import * as json from "../base/json/json-schema.js";
-import type { EventHistoryEntry } from "./event-history.js";
-import { memberInfoSchema } from "./member-info.js";
-import { agentEventKinds } from "./why/event-descriptors.js";
+import { memberEventKinds } from "../base/cluster/member.ts";
+import * as json from "../base/json/json-schema.ts";
+import type { EventHistoryEntry } from "./event-history.ts";
+import { memberInfoSchema } from "./member-info.ts";
+import { agentEventKinds } from "./why/event-descriptors.ts";
 
 /** Payloads of the server-sent events of `GET /v1/events`, by event name. */
 export interface ServerSentEvents {

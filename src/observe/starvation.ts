@@ -1,4 +1,4 @@
-import type { Millis } from "../base/units.js";
+import type { Millis } from "../base/units.ts";
 
 /** A series of stalls in which an agent's process did not run. */
 export interface Starvation {

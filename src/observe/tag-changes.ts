@@ -1,4 +1,4 @@
-import { compareStrings } from "../base/text/compare-strings.js";
+import { compareStrings } from "../base/text/compare-strings.ts";
 
 type Tags = ReadonlyMap<string, string>;
 

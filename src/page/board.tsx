@@ -4,10 +4,10 @@
 
 import type { JSX } from "preact";
 import { useMemo } from "preact/hooks";
-import type { MemberInfo } from "../observe/member-info.js";
-import { formatElapsed, formatNumber, pluralize, sanitizeText, truncateMiddle } from "./format.js";
-import { memo, useElementSize, usePageActions } from "./hooks.js";
-import { StatusIcon } from "./inline.js";
+import type { MemberInfo } from "../observe/member-info.ts";
+import { formatElapsed, formatNumber, pluralize, sanitizeText, truncateMiddle } from "./format.ts";
+import { memo, useElementSize, usePageActions } from "./hooks.ts";
+import { StatusIcon } from "./inline.tsx";
 import {
   type CellDetailLevel,
   chooseCellLayout,
@@ -16,8 +16,8 @@ import {
   highlightedStatuses,
   maxDisplayedNameLength,
   sortHighlightedFirst,
-} from "./lanes.js";
-import { type DisplayStatus, getDisplayStatus, getMemberRtt, getMemberTag } from "./members.js";
+} from "./lanes.ts";
+import { type DisplayStatus, getDisplayStatus, getMemberRtt, getMemberTag } from "./members.ts";
 
 interface BoardProps {
   readonly members: readonly MemberInfo[];

@@ -1,7 +1,7 @@
 import type { JSX } from "preact";
 import { useRef, useState } from "preact/hooks";
-import { shellQuoteIfNeeded } from "../base/text/shell-words.js";
-import type { LocalAgentInfo } from "../observe/member-info.js";
+import { shellQuoteIfNeeded } from "../base/text/shell-words.ts";
+import type { LocalAgentInfo } from "../observe/member-info.ts";
 
 /** A command to copy, with where to run it and any prerequisites. */
 export interface SuggestedCommand {

@@ -1,7 +1,7 @@
-import { readinessLabels } from "../base/cluster/readiness.js";
-import type { AgentEvent, AgentEventOfKind } from "../observe/agent-event.js";
-import type { HandlerRun } from "../observe/handler-run.js";
-import { formatElapsed, pluralize } from "./format.js";
+import { readinessLabels } from "../base/cluster/readiness.ts";
+import type { AgentEvent, AgentEventOfKind } from "../observe/agent-event.ts";
+import type { HandlerRun } from "../observe/handler-run.ts";
+import { formatElapsed, pluralize } from "./format.ts";
 
 /** The categories by which the timeline can be filtered. */
 export const timelineCategories = [

@@ -1,4 +1,4 @@
-import { stripEscapeSequences } from "../base/text/escape-sequences.js";
+import { stripEscapeSequences } from "../base/text/escape-sequences.ts";
 
 /**
  * Formats a duration with up to two units: `0.4 ms`, `12 ms`, `1.4 s`, `2 min 3 s`, `3 h 20 min`,

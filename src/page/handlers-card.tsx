@@ -1,15 +1,15 @@
 import type { JSX } from "preact";
-import { findFailedRun } from "../observe/handler-failure.js";
-import type { HandlerStatus } from "../observe/handler-run.js";
-import { describeRunResult } from "./descriptions.js";
+import { findFailedRun } from "../observe/handler-failure.ts";
+import type { HandlerStatus } from "../observe/handler-run.ts";
+import { describeRunResult } from "./descriptions.ts";
 import {
   formatCoarseDuration,
   formatTimeAgo,
   pluralize,
   sanitizeOutput,
   sanitizeText,
-} from "./format.js";
-import { useAgentNow } from "./hooks.js";
+} from "./format.ts";
+import { useAgentNow } from "./hooks.ts";
 
 /** Shows each event handler's current or last run and backlog, and the output of a failed run. */
 export function HandlersCard({ handlers }: { handlers: readonly HandlerStatus[] }): JSX.Element {

@@ -1,10 +1,10 @@
 import type { ComponentProps, JSX } from "preact";
-import { sortEntriesByKey } from "../base/text/compare-strings.js";
-import type { SentencePart } from "./descriptions.js";
-import { sanitizeText, truncateMiddle } from "./format.js";
-import { usePageActions } from "./hooks.js";
-import { formatTagTerm } from "./member-search.js";
-import type { DisplayStatus } from "./members.js";
+import { sortEntriesByKey } from "../base/text/compare-strings.ts";
+import type { SentencePart } from "./descriptions.ts";
+import { sanitizeText, truncateMiddle } from "./format.ts";
+import { usePageActions } from "./hooks.ts";
+import { formatTagTerm } from "./member-search.ts";
+import type { DisplayStatus } from "./members.ts";
 
 /** Renders a sentence in which member names are clickable. */
 export function TextWithMemberLinks({

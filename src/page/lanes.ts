@@ -1,5 +1,5 @@
-import { groupBy } from "../base/collections.js";
-import type { MemberInfo } from "../observe/member-info.js";
+import { groupBy } from "../base/collections.ts";
+import type { MemberInfo } from "../observe/member-info.ts";
 import {
   compareMemberNames,
   compareNaturally,
@@ -8,7 +8,7 @@ import {
   displayStatuses,
   getDisplayStatus,
   getMemberTag,
-} from "./members.js";
+} from "./members.ts";
 
 /** The members that share one value of the grouping tag. */
 interface Lane {

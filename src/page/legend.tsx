@@ -1,7 +1,7 @@
 import type { JSX } from "preact";
 import { useEffect, useRef } from "preact/hooks";
-import { StatusIcon } from "./inline.js";
-import { type DisplayStatus, displayStatuses } from "./members.js";
+import { StatusIcon } from "./inline.tsx";
+import { type DisplayStatus, displayStatuses } from "./members.ts";
 
 const statusDescriptions: Readonly<Record<DisplayStatus, string>> = {
   alive: "Responds to direct or indirect probes.",

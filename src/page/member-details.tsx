@@ -1,20 +1,20 @@
 import type { ComponentChildren, JSX } from "preact";
 import { useMemo } from "preact/hooks";
-import type { EventHistoryEntry } from "../observe/event-history.js";
-import type { LocalAgentInfo } from "../observe/member-info.js";
-import { CopyableCommand, suggestWhyCommand } from "./commands.js";
-import type { SentencePart } from "./descriptions.js";
+import type { EventHistoryEntry } from "../observe/event-history.ts";
+import type { LocalAgentInfo } from "../observe/member-info.ts";
+import { CopyableCommand, suggestWhyCommand } from "./commands.tsx";
+import type { SentencePart } from "./descriptions.ts";
 import {
   formatCoarseDuration,
   formatElapsed,
   formatTimeAgo,
   pluralize,
   sanitizeText,
-} from "./format.js";
-import { useAgentNow, usePageActions } from "./hooks.js";
-import { StatusIcon, TagButtons, TextWithMemberLinks } from "./inline.js";
-import type { DisplayStatus } from "./members.js";
-import type { TrackedMember } from "./state.js";
+} from "./format.ts";
+import { useAgentNow, usePageActions } from "./hooks.ts";
+import { StatusIcon, TagButtons, TextWithMemberLinks } from "./inline.tsx";
+import type { DisplayStatus } from "./members.ts";
+import type { TrackedMember } from "./state.ts";
 
 const [width, height] = [120, 28];
 

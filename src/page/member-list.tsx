@@ -5,17 +5,17 @@
 
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useMemo, useState } from "preact/hooks";
-import type { MemberInfo } from "../observe/member-info.js";
-import { formatElapsed, formatTimeAgo, sanitizeText } from "./format.js";
-import { memo, useAgentNow, useElementSize, usePageActions } from "./hooks.js";
-import { StatusIcon, TagButtons } from "./inline.js";
+import type { MemberInfo } from "../observe/member-info.ts";
+import { formatElapsed, formatTimeAgo, sanitizeText } from "./format.ts";
+import { memo, useAgentNow, useElementSize, usePageActions } from "./hooks.ts";
+import { StatusIcon, TagButtons } from "./inline.tsx";
 import {
   getDisplayStatus,
   getMemberRtt,
   type SortColumn,
   type SortOrder,
   sortMembers,
-} from "./members.js";
+} from "./members.ts";
 
 interface ListProps {
   readonly members: readonly MemberInfo[];

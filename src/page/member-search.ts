@@ -1,6 +1,6 @@
-import { tryParseJson } from "../base/json/json-object.js";
-import type { MemberInfo } from "../observe/member-info.js";
-import { type DisplayStatus, getDisplayStatus, getMemberTag } from "./members.js";
+import { tryParseJson } from "../base/json/json-object.ts";
+import type { MemberInfo } from "../observe/member-info.ts";
+import { type DisplayStatus, getDisplayStatus, getMemberTag } from "./members.ts";
 
 /**
  * The criteria of a member search. Every term in `text` must match, and the member's status must be

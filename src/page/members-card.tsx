@@ -1,26 +1,26 @@
 import type { JSX, RefObject } from "preact";
 import { useMemo, useRef, useState } from "preact/hooks";
-import type { LocalAgentInfo, MemberInfo } from "../observe/member-info.js";
-import { MemberBoard } from "./board.js";
-import { CopyableCommand, suggestJoinCommand } from "./commands.js";
-import { formatNumber, pluralize, sanitizeText } from "./format.js";
-import { useIsNarrowViewport, usePageActions } from "./hooks.js";
-import { StatusIcon, ToggleButton } from "./inline.js";
-import { countNonAliveStatuses, findGroupingTags, groupMembersByTag } from "./lanes.js";
-import { MemberList } from "./member-list.js";
+import type { LocalAgentInfo, MemberInfo } from "../observe/member-info.ts";
+import { MemberBoard } from "./board.tsx";
+import { CopyableCommand, suggestJoinCommand } from "./commands.tsx";
+import { formatNumber, pluralize, sanitizeText } from "./format.ts";
+import { useIsNarrowViewport, usePageActions } from "./hooks.ts";
+import { StatusIcon, ToggleButton } from "./inline.tsx";
+import { countNonAliveStatuses, findGroupingTags, groupMembersByTag } from "./lanes.ts";
+import { MemberList } from "./member-list.tsx";
 import {
   createSearchFilter,
   emptyMemberSearch,
   isSearchActive,
   type MemberSearch,
-} from "./member-search.js";
+} from "./member-search.ts";
 import {
   countByDisplayStatus,
   type DisplayStatus,
   isUndrained,
   type SortOrder,
   sortMembers,
-} from "./members.js";
+} from "./members.ts";
 
 interface MembersProps {
   readonly members: readonly MemberInfo[];

@@ -1,13 +1,13 @@
 import type { JSX } from "preact";
 import { useContext, useMemo, useState } from "preact/hooks";
-import { type EventHistoryEntry, filterHistoryByNode } from "../observe/event-history.js";
+import { type EventHistoryEntry, filterHistoryByNode } from "../observe/event-history.ts";
 import {
   describeAgentEvent,
   type EventDescription,
   type TimelineCategory,
   type TimelineSeverity,
   timelineCategories,
-} from "./descriptions.js";
+} from "./descriptions.ts";
 import {
   formatClockTime,
   formatCoarseDuration,
@@ -16,9 +16,9 @@ import {
   pluralize,
   sanitizeText,
   truncateMiddle,
-} from "./format.js";
-import { AgentClockContext, memo, useAgentNow, usePageActions } from "./hooks.js";
-import { TextWithMemberLinks, ToggleButton } from "./inline.js";
+} from "./format.ts";
+import { AgentClockContext, memo, useAgentNow, usePageActions } from "./hooks.ts";
+import { TextWithMemberLinks, ToggleButton } from "./inline.tsx";
 
 interface TimelineProps {
   readonly history: readonly EventHistoryEntry[];

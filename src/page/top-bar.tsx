@@ -1,8 +1,8 @@
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { formatCoarseDuration, sanitizeText } from "./format.js";
-import { useNow } from "./hooks.js";
-import { type ConnectionState, isStale, staleConnectionLabels } from "./state.js";
+import { formatCoarseDuration, sanitizeText } from "./format.ts";
+import { useNow } from "./hooks.ts";
+import { type ConnectionState, isStale, staleConnectionLabels } from "./state.ts";
 
 type Theme = "system" | "light" | "dark";
 

@@ -1,13 +1,13 @@
-import { OperatorError } from "../base/errors.js";
-import type { Instant } from "../base/units.js";
-import type { DesiredPool, DesiredState, StaticServer } from "../rotation/model/desired-state.js";
+import { OperatorError } from "../base/errors.ts";
+import type { Instant } from "../base/units.ts";
+import type { DesiredPool, DesiredState, StaticServer } from "../rotation/model/desired-state.ts";
 import type {
   FileRouting,
   ProxyObservation,
   ProxyPlan,
   RuntimeStep,
-} from "../rotation/model/live-state.js";
-import type { ObservedProxy } from "../rotation/observed-proxy.js";
+} from "../rotation/model/live-state.ts";
+import type { ObservedProxy } from "../rotation/observed-proxy.ts";
 
 /**
  * Thrown when the proxy itself rejects the configuration file on reload. This is the only error

@@ -1,7 +1,7 @@
 import { lookup } from "node:dns/promises";
-import { normalizeIp } from "../base/cluster/address.js";
-import { type Millis, seconds } from "../base/units.js";
-import { raceTimeout } from "../system/timers.js";
+import { normalizeIp } from "../base/cluster/address.ts";
+import { type Millis, seconds } from "../base/units.ts";
+import { raceTimeout } from "../system/timers.ts";
 
 /** Maximum time that an unresponsive name server can delay a reconciliation. */
 const lookupTimeout: Millis = seconds(2);

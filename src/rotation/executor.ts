@@ -1,14 +1,14 @@
-import { OperatorError } from "../base/errors.js";
-import { formatDuration } from "../base/time/duration.js";
-import { type Millis, seconds } from "../base/units.js";
-import { raceTimeout } from "../system/timers.js";
-import type { BalancerConfig } from "./config/config.js";
-import { runHealthCheck } from "./health-check.js";
-import type { LoadBalancerDeps } from "./host.js";
-import { createFailedObservation } from "./model/live-state.js";
-import { formatErrorLine } from "./model/validation.js";
-import type { ObservedProxy } from "./observed-proxy.js";
-import type { BalancerTasks, TaskExecutor } from "./reconciler/coroutine.js";
+import { OperatorError } from "../base/errors.ts";
+import { formatDuration } from "../base/time/duration.ts";
+import { type Millis, seconds } from "../base/units.ts";
+import { raceTimeout } from "../system/timers.ts";
+import type { BalancerConfig } from "./config/config.ts";
+import { runHealthCheck } from "./health-check.ts";
+import type { LoadBalancerDeps } from "./host.ts";
+import { createFailedObservation } from "./model/live-state.ts";
+import { formatErrorLine } from "./model/validation.ts";
+import type { ObservedProxy } from "./observed-proxy.ts";
+import type { BalancerTasks, TaskExecutor } from "./reconciler/coroutine.ts";
 
 /**
  * Outer timeout for proxy operations. It applies in addition to the drivers' own timeouts, so that

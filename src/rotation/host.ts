@@ -1,10 +1,10 @@
-import type { PoolHandlers } from "../base/cluster/pool-handlers.js";
-import type { StructuredLogger } from "../base/log.js";
-import type { Instant, Millis } from "../base/units.js";
-import type { BalancerReconciledEvent } from "../observe/agent-event.js";
-import type { DesiredState } from "./model/desired-state.js";
-import type { ProxyObservation, ProxyPlan } from "./model/live-state.js";
-import type { PolicyCommand } from "./policy/decision.js";
+import type { PoolHandlers } from "../base/cluster/pool-handlers.ts";
+import type { StructuredLogger } from "../base/log.ts";
+import type { Instant, Millis } from "../base/units.ts";
+import type { BalancerReconciledEvent } from "../observe/agent-event.ts";
+import type { DesiredState } from "./model/desired-state.ts";
+import type { ProxyObservation, ProxyPlan } from "./model/live-state.ts";
+import type { PolicyCommand } from "./policy/decision.ts";
 
 /** The services that the load balancer needs from its host process. */
 export interface LoadBalancerDeps {

@@ -1,8 +1,8 @@
-import { OperatorError } from "../base/errors.js";
-import type { BalancerConfig } from "./config/config.js";
-import { listPoolSettings } from "./config/service-pools.js";
-import type { LbMember, MembershipView } from "./model/membership-view.js";
-import { matchesSelector } from "./model/selector.js";
+import { OperatorError } from "../base/errors.ts";
+import type { BalancerConfig } from "./config/config.ts";
+import { listPoolSettings } from "./config/service-pools.ts";
+import type { LbMember, MembershipView } from "./model/membership-view.ts";
+import { matchesSelector } from "./model/selector.ts";
 
 /** What an agent reports about its cluster. A Serf agent reports only `self` and `members`. */
 export type AgentReport = Pick<MembershipView, "self" | "members"> &

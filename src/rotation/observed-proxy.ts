@@ -1,8 +1,8 @@
-import type { StructuredLogger } from "../base/log.js";
-import type { Instant } from "../base/units.js";
-import type { HealthCheckTransport, runHealthCheck } from "./health-check.js";
-import type { CloseResult, LiveServer, ProxyObservation } from "./model/live-state.js";
-import type { StateStore } from "./model/state-store.js";
+import type { StructuredLogger } from "../base/log.ts";
+import type { Instant } from "../base/units.ts";
+import type { HealthCheckTransport, runHealthCheck } from "./health-check.ts";
+import type { CloseResult, LiveServer, ProxyObservation } from "./model/live-state.ts";
+import type { StateStore } from "./model/state-store.ts";
 
 /** What every balancer needs of its proxy, whether a driver or the event handlers update it. */
 export interface ObservedProxy {

@@ -1,18 +1,18 @@
 import { basename } from "node:path";
-import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
-import { stripEscapeSequences } from "../base/text/escape-sequences.js";
-import { pluralize } from "../base/text/format-text.js";
-import { formatDuration } from "../base/time/duration.js";
-import type { Bytes, Millis } from "../base/units.js";
-import { defaultSearchPath, findInPath } from "../system/paths.js";
-import type { Environment } from "../system/processes/process-group.js";
-import type { Credentials } from "../system/processes/trust.js";
-import { OutputTailBuffer } from "../system/subprocess/output-tail.js";
-import { getNodeCommand } from "../system/subprocess/private-runtime.js";
-import { Subprocess, type SubprocessExit } from "../system/subprocess/subprocess.js";
-import { raceTimeout } from "../system/timers.js";
-import { omitDeletedDirectory } from "../system/working-directory.js";
-import { sanitizeLine } from "./model/validation.js";
+import { formatSystemError, getErrnoCode } from "../base/system-errors.ts";
+import { stripEscapeSequences } from "../base/text/escape-sequences.ts";
+import { pluralize } from "../base/text/format-text.ts";
+import { formatDuration } from "../base/time/duration.ts";
+import type { Bytes, Millis } from "../base/units.ts";
+import { defaultSearchPath, findInPath } from "../system/paths.ts";
+import type { Environment } from "../system/processes/process-group.ts";
+import type { Credentials } from "../system/processes/trust.ts";
+import { OutputTailBuffer } from "../system/subprocess/output-tail.ts";
+import { getNodeCommand } from "../system/subprocess/private-runtime.ts";
+import { Subprocess, type SubprocessExit } from "../system/subprocess/subprocess.ts";
+import { raceTimeout } from "../system/timers.ts";
+import { omitDeletedDirectory } from "../system/working-directory.ts";
+import { sanitizeLine } from "./model/validation.ts";
 
 export interface RunProgramOptions {
   /** Time after which the program's whole process group is killed with SIGKILL. */

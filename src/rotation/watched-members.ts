@@ -1,6 +1,6 @@
-import { getHealthCheck, type LbConfig } from "./config/config.js";
-import { getPoolMatcher } from "./config/service-pools.js";
-import type { LbMember } from "./model/membership-view.js";
+import { getHealthCheck, type LbConfig } from "./config/config.ts";
+import { getPoolMatcher } from "./config/service-pools.ts";
+import type { LbMember } from "./model/membership-view.ts";
 
 /**
  * Returns the names of the members that the agent should watch directly: the alive members of every

@@ -1,11 +1,11 @@
-import type { KeyOperation, KeyReport } from "../base/cluster/key-report.js";
-import type { Member } from "../base/cluster/member.js";
-import { OperatorError } from "../base/errors.js";
-import type { Bytes, Millis } from "../base/units.js";
+import type { KeyOperation, KeyReport } from "../base/cluster/key-report.ts";
+import type { Member } from "../base/cluster/member.ts";
+import { OperatorError } from "../base/errors.ts";
+import type { Bytes, Millis } from "../base/units.ts";
 import type {
   IntrospectionMethodName,
   IntrospectionMethods,
-} from "../observe/introspection-methods.js";
+} from "../observe/introspection-methods.ts";
 import type {
   MemberFilter,
   RpcCoordinate,
@@ -13,15 +13,15 @@ import type {
   RpcQueryParams,
   RpcQueryReply,
   RpcStats,
-} from "./api.js";
-import { RpcConnection, type RpcConnectOptions } from "./connection.js";
-import { toRpcError } from "./errors.js";
+} from "./api.ts";
+import { RpcConnection, type RpcConnectOptions } from "./connection.ts";
+import { toRpcError } from "./errors.ts";
 import {
   eventRecordCodec,
   logRecordCodec,
   queryRecordCodec,
   rpcErrorMessages,
-} from "./messages.js";
+} from "./messages.ts";
 
 /** A running query that the agent has accepted. */
 export interface RemoteQuery {

@@ -1,6 +1,6 @@
-import { sortEntriesByKey } from "../base/text/compare-strings.js";
-import type { Bytes } from "../base/units.js";
-import { FramingError } from "./framing.js";
+import { sortEntriesByKey } from "../base/text/compare-strings.ts";
+import type { Bytes } from "../base/units.ts";
+import { FramingError } from "./framing.ts";
 
 /** Converts a value to and from its representation in Serf's RPC protocol. */
 export interface RpcCodec<T> {

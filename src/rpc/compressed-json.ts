@@ -1,5 +1,5 @@
 import { deflateRawSync, inflateRawSync } from "node:zlib";
-import type { Bytes } from "../base/units.js";
+import type { Bytes } from "../base/units.ts";
 
 /** Maximum decompressed size, far above that of any legitimate payload. */
 const maxDecompressedBytes = 65_536;

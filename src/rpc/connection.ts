@@ -1,17 +1,17 @@
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
-import { formatHostPort } from "../base/cluster/address.js";
+import { formatHostPort } from "../base/cluster/address.ts";
 import {
   asOperatorErrorOrRethrow,
   getErrorMessage,
   OperatorError,
   type OperatorErrorCode,
-} from "../base/errors.js";
-import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
-import { formatDuration } from "../base/time/duration.js";
-import { type Millis, maxTimerDelay, seconds } from "../base/units.js";
-import { toRpcError } from "./errors.js";
-import { FramingError, MsgpackStreamReader } from "./framing.js";
+} from "../base/errors.ts";
+import { formatSystemError, getErrnoCode } from "../base/system-errors.ts";
+import { formatDuration } from "../base/time/duration.ts";
+import { type Millis, maxTimerDelay, seconds } from "../base/units.ts";
+import { toRpcError } from "./errors.ts";
+import { FramingError, MsgpackStreamReader } from "./framing.ts";
 import {
   emptyBodyCodec,
   packRpcMessage,
@@ -24,7 +24,7 @@ import {
   rpcErrorMessages,
   rpcSocketOptions,
   rpcVersion,
-} from "./messages.js";
+} from "./messages.ts";
 
 /**
  * Default client timeouts. The connect timeout matches Serf's; Serf's client has no response

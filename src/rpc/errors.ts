@@ -1,8 +1,8 @@
 // Serf's RPC protocol reports errors as plain strings. This is the only module that interprets
 // them. The strings are part of the protocol: agents send them and clients, including Serf's,
 // match them, so they must not be reworded.
-import { OperatorError, type OperatorErrorCode } from "../base/errors.js";
-import { rpcErrorMessages } from "./messages.js";
+import { OperatorError, type OperatorErrorCode } from "../base/errors.ts";
+import { rpcErrorMessages } from "./messages.ts";
 
 const unknownTopicPrefix = "this agent knows no topic ";
 

@@ -1,7 +1,7 @@
-import { type Member, memberStatuses } from "../base/cluster/member.js";
-import { weakMemoize } from "../base/collections.js";
-import { OperatorError } from "../base/errors.js";
-import { type Millis, nanosPerMilli } from "../base/units.js";
+import { type Member, memberStatuses } from "../base/cluster/member.ts";
+import { weakMemoize } from "../base/collections.ts";
+import { OperatorError } from "../base/errors.ts";
+import { type Millis, nanosPerMilli } from "../base/units.ts";
 import type {
   MemberFilter,
   RpcCoordinate,
@@ -9,7 +9,7 @@ import type {
   RpcQueryParams,
   RpcQueryRecord,
   RpcStats,
-} from "./api.js";
+} from "./api.ts";
 import {
   booleanCodec,
   bytesCodec,
@@ -29,7 +29,7 @@ import {
   structCodec,
   throwTypeMismatch,
   withWireName,
-} from "./codecs.js";
+} from "./codecs.ts";
 import {
   FramingError,
   PackedMsgpack,
@@ -37,7 +37,7 @@ import {
   packFloat64,
   packMapHeader,
   packMsgpackValues,
-} from "./framing.js";
+} from "./framing.ts";
 
 /** The only existing version of the RPC protocol. */
 export const rpcVersion = 1;

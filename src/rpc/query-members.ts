@@ -1,6 +1,6 @@
-import type { Bytes, Millis } from "../base/units.js";
-import type { RpcApi, RpcQueryParams, RpcQueryReply } from "./api.js";
-import type { RemoteQuery, RpcClient } from "./client.js";
+import type { Bytes, Millis } from "../base/units.ts";
+import type { RpcApi, RpcQueryParams, RpcQueryReply } from "./api.ts";
+import type { RemoteQuery, RpcClient } from "./client.ts";
 
 /** A query plus the members to wait for. Omitted filters match all members. */
 export interface QueryRequest extends Partial<Omit<RpcQueryParams, "name" | "payload">> {

@@ -1,13 +1,13 @@
-import { defaultResponseSizeLimit } from "../base/cluster/response-size.js";
-import type { MemberRecordTable } from "../base/record-map.js";
-import { hours, type Instant, minutes, seconds } from "../base/units.js";
-import type { SwimConfig } from "../swim/config.js";
-import type { MemberStore } from "../swim/members/member-store.js";
-import type { LamportTime } from "../wire/serf-messages.js";
-import type { EmittedMemberState } from "./events.js";
-import type { MembershipRecord } from "./membership-record.js";
-import type { SnapshotState } from "./snapshot/snapshot.js";
-import type { SerfStateCodec } from "./state-codec.js";
+import { defaultResponseSizeLimit } from "../base/cluster/response-size.ts";
+import type { MemberRecordTable } from "../base/record-map.ts";
+import { hours, type Instant, minutes, seconds } from "../base/units.ts";
+import type { SwimConfig } from "../swim/config.ts";
+import type { MemberStore } from "../swim/members/member-store.ts";
+import type { LamportTime } from "../wire/serf-messages.ts";
+import type { EmittedMemberState } from "./events.ts";
+import type { MembershipRecord } from "./membership-record.ts";
+import type { SnapshotState } from "./snapshot/snapshot.ts";
+import type { SerfStateCodec } from "./state-codec.ts";
 
 /** The configuration of a Serf node. {@link serfDefaults} holds the defaults of Serf's agent. */
 export interface SerfConfig

@@ -1,6 +1,6 @@
-import type { LamportTime, QueryMessage, UserEventMessage } from "../wire/serf-messages.js";
-import type { SerfBaseContext } from "./base-context.js";
-import type { LamportClock } from "./lamport-clock.js";
+import type { LamportTime, QueryMessage, UserEventMessage } from "../wire/serf-messages.ts";
+import type { SerfBaseContext } from "./base-context.ts";
+import type { LamportClock } from "./lamport-clock.ts";
 
 /** The entries for one Lamport time, keyed by their deduplication key. */
 export interface LamportSlot<T> {

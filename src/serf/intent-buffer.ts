@@ -1,5 +1,5 @@
-import type { Instant, Millis } from "../base/units.js";
-import type { JoinIntent, LeaveIntent } from "../wire/serf-messages.js";
+import type { Instant, Millis } from "../base/units.ts";
+import type { JoinIntent, LeaveIntent } from "../wire/serf-messages.ts";
 
 /** A member's announced intention to join or leave. */
 export type MemberIntent = Pick<JoinIntent | LeaveIntent, "kind" | "ltime">;

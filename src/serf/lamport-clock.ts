@@ -1,4 +1,4 @@
-import type { LamportTime } from "../wire/serf-messages.js";
+import type { LamportTime } from "../wire/serf-messages.ts";
 
 /**
  * A Lamport clock. Each node has one for membership, one for user events and one for queries. Local

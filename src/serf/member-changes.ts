@@ -1,10 +1,10 @@
-import { formatIp, isSameAddress } from "../base/cluster/address.js";
-import type { Member, MemberEventKind, VersionRange } from "../base/cluster/member.js";
-import { groupBy } from "../base/collections.js";
-import type { Instant } from "../base/units.js";
-import type { DepartureCause } from "../swim/host.js";
-import type { EmittedMemberState, EmittedMemberStatus } from "./events.js";
-import { tagsEqual } from "./tags.js";
+import { formatIp, isSameAddress } from "../base/cluster/address.ts";
+import type { Member, MemberEventKind, VersionRange } from "../base/cluster/member.ts";
+import { groupBy } from "../base/collections.ts";
+import type { Instant } from "../base/units.ts";
+import type { DepartureCause } from "../swim/host.ts";
+import type { EmittedMemberState, EmittedMemberStatus } from "./events.ts";
+import { tagsEqual } from "./tags.ts";
 
 /* The rules that reduce the membership changes of one coalescing window to ordered events. */
 

@@ -1,9 +1,9 @@
-import type { Member, MemberStatus } from "../base/cluster/member.js";
-import { weakMemoize } from "../base/collections.js";
-import type { Bytes, Instant } from "../base/units.js";
-import type { SwimMember } from "../swim/members/member.js";
-import { decodeTags } from "../wire/serf-codec.js";
-import type { LamportTime } from "../wire/serf-messages.js";
+import type { Member, MemberStatus } from "../base/cluster/member.ts";
+import { weakMemoize } from "../base/collections.ts";
+import type { Bytes, Instant } from "../base/units.ts";
+import type { SwimMember } from "../swim/members/member.ts";
+import { decodeTags } from "../wire/serf-codec.ts";
+import type { LamportTime } from "../wire/serf-messages.ts";
 
 /**
  * An unconfirmed report that a member left. It takes effect if the member dies at this incarnation,

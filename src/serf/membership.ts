@@ -1,13 +1,13 @@
-import type { Member, MemberStatus } from "../base/cluster/member.js";
-import { type MemberRecordTable, UnsharedMemberRecordTable } from "../base/record-map.js";
-import { type Instant, type Millis, minutes } from "../base/units.js";
-import type { DepartureCause } from "../swim/host.js";
-import type { SwimMember } from "../swim/members/member.js";
-import type { JoinIntent, LamportTime, LeaveIntent } from "../wire/serf-messages.js";
-import type { SerfBaseContext } from "./base-context.js";
-import { IntentBuffer } from "./intent-buffer.js";
-import type { MemberEventCoalescer } from "./member-event-coalescer.js";
-import { type MembershipRecord, toSerfMember, type UnconfirmedLeave } from "./membership-record.js";
+import type { Member, MemberStatus } from "../base/cluster/member.ts";
+import { type MemberRecordTable, UnsharedMemberRecordTable } from "../base/record-map.ts";
+import { type Instant, type Millis, minutes } from "../base/units.ts";
+import type { DepartureCause } from "../swim/host.ts";
+import type { SwimMember } from "../swim/members/member.ts";
+import type { JoinIntent, LamportTime, LeaveIntent } from "../wire/serf-messages.ts";
+import type { SerfBaseContext } from "./base-context.ts";
+import { IntentBuffer } from "./intent-buffer.ts";
+import type { MemberEventCoalescer } from "./member-event-coalescer.ts";
+import { type MembershipRecord, toSerfMember, type UnconfirmedLeave } from "./membership-record.ts";
 
 type MembershipDeps = SerfBaseContext & { readonly memberEvents: MemberEventCoalescer };
 

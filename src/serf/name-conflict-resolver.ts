@@ -1,14 +1,14 @@
-import { type Address, formatAddress, isSameAddress } from "../base/cluster/address.js";
-import { asOperatorErrorOrRethrow } from "../base/errors.js";
-import type { StructuredLogger } from "../base/log.js";
-import { type Bytes, type Instant, type Millis, minutes, seconds } from "../base/units.js";
-import type { NameProbeCallback } from "../swim/extensions/address-change/name-probe.js";
-import { DecodeError, tryDecode } from "../wire/errors.js";
-import { decodeSerfMessage } from "../wire/serf-codec.js";
-import { encodeText } from "../wire/text.js";
-import type { SerfContext } from "./context.js";
-import type { ConflictingAddress } from "./extensions/conflicting-addresses.js";
-import { createDefaultQueryParams, type RunningQuery } from "./queries/query-manager.js";
+import { type Address, formatAddress, isSameAddress } from "../base/cluster/address.ts";
+import { asOperatorErrorOrRethrow } from "../base/errors.ts";
+import type { StructuredLogger } from "../base/log.ts";
+import { type Bytes, type Instant, type Millis, minutes, seconds } from "../base/units.ts";
+import type { NameProbeCallback } from "../swim/extensions/address-change/name-probe.ts";
+import { DecodeError, tryDecode } from "../wire/errors.ts";
+import { decodeSerfMessage } from "../wire/serf-codec.ts";
+import { encodeText } from "../wire/text.ts";
+import type { SerfContext } from "./context.ts";
+import type { ConflictingAddress } from "./extensions/conflicting-addresses.ts";
+import { createDefaultQueryParams, type RunningQuery } from "./queries/query-manager.ts";
 
 /**
  * A member's response to a conflict query: the address it has for our name, or undefined if it does

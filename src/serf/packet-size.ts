@@ -1,15 +1,15 @@
-import { OperatorError } from "../base/errors.js";
-import type { Bytes } from "../base/units.js";
+import { OperatorError } from "../base/errors.ts";
+import type { Bytes } from "../base/units.ts";
 import {
   getMaxDirectUserMessageBytes,
   getMaxUserBroadcastBytes,
   getPacketBudgetBytes,
   type PacketSizeConfig,
-} from "../swim/transport/packet-budget.js";
-import { compoundPartOverheadBytes } from "../wire/compound.js";
-import { encodePacketMessage } from "../wire/packet.js";
-import type { SerfConfig } from "./config.js";
-import { createVersionVector } from "./membership-record.js";
+} from "../swim/transport/packet-budget.ts";
+import { compoundPartOverheadBytes } from "../wire/compound.ts";
+import { encodePacketMessage } from "../wire/packet.ts";
+import type { SerfConfig } from "./config.ts";
+import { createVersionVector } from "./membership-record.ts";
 
 /*
  * Checks the local node's messages against `max_packet_size`, so that the operator gets an error

@@ -1,7 +1,7 @@
-import { type Address, formatAddress, isSameAddress } from "../base/cluster/address.js";
-import { randomIntBelow, shuffle } from "../base/random.js";
-import type { Instant } from "../base/units.js";
-import type { SerfContext } from "./context.js";
+import { type Address, formatAddress, isSameAddress } from "../base/cluster/address.ts";
+import { randomIntBelow, shuffle } from "../base/random.ts";
+import type { Instant } from "../base/units.ts";
+import type { SerfContext } from "./context.ts";
 
 type KnownNode = { readonly name: string; readonly address: Address };
 

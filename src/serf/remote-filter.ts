@@ -1,5 +1,5 @@
-import type { Bytes, Instant } from "../base/units.js";
-import type { QueryMessage } from "../wire/serf-messages.js";
+import type { Bytes, Instant } from "../base/units.ts";
+import type { QueryMessage } from "../wire/serf-messages.ts";
 
 /** `sourceNode` is chosen by the sender, so no decision may depend on it. */
 export type RemoteQueryMessage = Pick<QueryMessage, "name" | "payload" | "sourceNode">;

@@ -1,22 +1,22 @@
-import { type Address, formatAddress } from "../base/cluster/address.js";
-import { estimateRttNanos } from "../base/cluster/coordinate-distance.js";
-import type { Bytes, Instant, Millis } from "../base/units.js";
-import type { LocalNameConflict, SwimDelegate } from "../swim/host.js";
-import type { SwimMember } from "../swim/members/member.js";
-import { DecodeError, tryDecode } from "../wire/errors.js";
-import { internBytes } from "../wire/intern.js";
-import { maxSerfMessageBytes } from "../wire/limits.js";
-import { decodeAckPayload, decodeSerfMessage, encodeAckPayload } from "../wire/serf-codec.js";
-import type { SerfMessage } from "../wire/serf-messages.js";
-import type { BroadcastKind, BroadcastQueues } from "./broadcast-queues.js";
-import type { SerfContext } from "./context.js";
-import { EarlyReconnector } from "./extensions/early-reconnector.js";
-import { NameReclaimer } from "./extensions/name-reclaimer.js";
-import { handleLeaveIntent } from "./join-leave.js";
-import type { Membership } from "./membership.js";
-import { encodeLocalState, mergeRemoteState } from "./merge.js";
-import { forwardRelayedReply } from "./queries/query-replies.js";
-import { encodeLocalTags } from "./tags.js";
+import { type Address, formatAddress } from "../base/cluster/address.ts";
+import { estimateRttNanos } from "../base/cluster/coordinate-distance.ts";
+import type { Bytes, Instant, Millis } from "../base/units.ts";
+import type { LocalNameConflict, SwimDelegate } from "../swim/host.ts";
+import type { SwimMember } from "../swim/members/member.ts";
+import { DecodeError, tryDecode } from "../wire/errors.ts";
+import { internBytes } from "../wire/intern.ts";
+import { maxSerfMessageBytes } from "../wire/limits.ts";
+import { decodeAckPayload, decodeSerfMessage, encodeAckPayload } from "../wire/serf-codec.ts";
+import type { SerfMessage } from "../wire/serf-messages.ts";
+import type { BroadcastKind, BroadcastQueues } from "./broadcast-queues.ts";
+import type { SerfContext } from "./context.ts";
+import { EarlyReconnector } from "./extensions/early-reconnector.ts";
+import { NameReclaimer } from "./extensions/name-reclaimer.ts";
+import { handleLeaveIntent } from "./join-leave.ts";
+import type { Membership } from "./membership.ts";
+import { encodeLocalState, mergeRemoteState } from "./merge.ts";
+import { forwardRelayedReply } from "./queries/query-replies.ts";
+import { encodeLocalTags } from "./tags.ts";
 
 /**
  * Serf's implementation of the SWIM delegate. It dispatches each message to the component that

@@ -1,7 +1,7 @@
-import type { Bytes } from "../base/units.js";
-import { decodeSerfMessage, encodeSerfMessage } from "../wire/serf-codec.js";
-import type { LamportTime, SerfMessage, SerfPushPull } from "../wire/serf-messages.js";
-import type { MembershipRecord } from "./membership-record.js";
+import type { Bytes } from "../base/units.ts";
+import { decodeSerfMessage, encodeSerfMessage } from "../wire/serf-codec.ts";
+import type { LamportTime, SerfMessage, SerfPushPull } from "../wire/serf-messages.ts";
+import type { MembershipRecord } from "./membership-record.ts";
 
 /** Converts between Serf's state and the user state of a push/pull. */
 export interface SerfStateCodec {

@@ -1,4 +1,4 @@
-import type { SerfContext } from "./context.js";
+import type { SerfContext } from "./context.ts";
 
 /** The node statistics that the `info` command reports. */
 export type SerfStats = Readonly<ReturnType<typeof collectSerfStats>>;

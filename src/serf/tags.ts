@@ -1,7 +1,7 @@
-import { OperatorError } from "../base/errors.js";
-import type { Bytes } from "../base/units.js";
-import { maxMetaBytes } from "../wire/limits.js";
-import { encodeTags } from "../wire/serf-codec.js";
+import { OperatorError } from "../base/errors.ts";
+import type { Bytes } from "../base/units.ts";
+import { maxMetaBytes } from "../wire/limits.ts";
+import { encodeTags } from "../wire/serf-codec.ts";
 
 /**
  * Encodes the local tags as node metadata. Throws {@link OperatorError} if they exceed the size

@@ -1,7 +1,7 @@
 import { constants } from "node:os";
-import { OperatorError } from "../base/errors.js";
-import { type BackoffRange, computeBackoff } from "../base/time/backoff.js";
-import { type Millis, seconds } from "../base/units.js";
+import { OperatorError } from "../base/errors.ts";
+import { type BackoffRange, computeBackoff } from "../base/time/backoff.ts";
+import { type Millis, seconds } from "../base/units.ts";
 
 /** Determines whether an application that exits on its own is restarted. */
 export type RestartPolicy =

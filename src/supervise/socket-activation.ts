@@ -1,8 +1,8 @@
 import { fstatSync } from "node:fs";
-import type { StructuredLogger } from "../base/log.js";
-import { isExecutable, trySyscall } from "../system/paths.js";
-import type { Environment } from "../system/processes/process-group.js";
-import { shellPath } from "../system/subprocess/private-runtime.js";
+import type { StructuredLogger } from "../base/log.ts";
+import { isExecutable, trySyscall } from "../system/paths.ts";
+import type { Environment } from "../system/processes/process-group.ts";
+import { shellPath } from "../system/subprocess/private-runtime.ts";
 
 /** The descriptors that the application inherits, and the environment that describes them. */
 export interface SocketActivation {

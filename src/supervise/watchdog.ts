@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
-import type { Environment } from "../system/processes/process-group.js";
-import { shellPath } from "../system/subprocess/private-runtime.js";
+import type { Environment } from "../system/processes/process-group.ts";
+import { shellPath } from "../system/subprocess/private-runtime.ts";
 
 /** Environment variable that identifies the processes of one application run. */
 const markerVariable = "RUN_BY_GOSSIPD";

@@ -1,9 +1,9 @@
-import { bytesEqual, formatAddress, isSameAddress } from "../base/cluster/address.js";
-import type { Bytes, Instant } from "../base/units.js";
-import { emptyBytes, isValidIpLength } from "../wire/bytes.js";
-import type { AliveMessage } from "../wire/swim-messages.js";
-import type { SwimContext } from "./context.js";
-import type { SwimHost } from "./host.js";
+import { bytesEqual, formatAddress, isSameAddress } from "../base/cluster/address.ts";
+import type { Bytes, Instant } from "../base/units.ts";
+import { emptyBytes, isValidIpLength } from "../wire/bytes.ts";
+import type { AliveMessage } from "../wire/swim-messages.ts";
+import type { SwimContext } from "./context.ts";
+import type { SwimHost } from "./host.ts";
 import {
   createMemberRecord,
   endSuspicion,
@@ -12,7 +12,7 @@ import {
   type ReadonlyMemberRecord,
   type SwimMember,
   validateNodeName,
-} from "./members/member.js";
+} from "./members/member.ts";
 
 /*
  * Handles alive messages: decides whether to apply one, and whether it represents a join or an

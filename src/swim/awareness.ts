@@ -1,4 +1,4 @@
-import type { Millis } from "../base/units.js";
+import type { Millis } from "../base/units.ts";
 
 /**
  * Lifeguard's local health score (LHA-Probe), where 0 is healthy. The score rises when a probe

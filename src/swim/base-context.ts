@@ -1,29 +1,29 @@
-import { type Address, formatAddress } from "../base/cluster/address.js";
-import type { MetricsRecorder } from "../base/metrics-recorder.js";
-import { TokenBucket } from "../base/time/token-bucket.js";
-import { type Instant, minutes } from "../base/units.js";
-import { emptyBytes } from "../wire/bytes.js";
-import { AuthenticationError, DecodeError } from "../wire/errors.js";
-import { maxPushPullMembers } from "../wire/limits.js";
-import { Awareness } from "./awareness.js";
-import { BroadcastQueue } from "./broadcast-queue.js";
+import { type Address, formatAddress } from "../base/cluster/address.ts";
+import type { MetricsRecorder } from "../base/metrics-recorder.ts";
+import { TokenBucket } from "../base/time/token-bucket.ts";
+import { type Instant, minutes } from "../base/units.ts";
+import { emptyBytes } from "../wire/bytes.ts";
+import { AuthenticationError, DecodeError } from "../wire/errors.ts";
+import { maxPushPullMembers } from "../wire/limits.ts";
+import { Awareness } from "./awareness.ts";
+import { BroadcastQueue } from "./broadcast-queue.ts";
 import {
   allGossipExtensions,
   defaultLifeguardOptions,
   type GossipExtensions,
   type LifeguardOptions,
   type SwimConfig,
-} from "./config.js";
-import { SwimCounters } from "./counters.js";
-import { IsolationTracker } from "./extensions/isolation.js";
-import { RingNeighbours } from "./extensions/ring-neighbours.js";
-import type { SwimDelegate, SwimHost } from "./host.js";
-import { createMemberRecord, isEstablished, type MemberRecord } from "./members/member.js";
-import { createMemberStore } from "./members/member-store.js";
-import { MemberTable } from "./members/member-table.js";
-import type { PushPullCodec } from "./members/push-pull-codec.js";
-import { PendingAcks } from "./pending-acks.js";
-import { getRetransmitClusterSize } from "./scaling.js";
+} from "./config.ts";
+import { SwimCounters } from "./counters.ts";
+import { IsolationTracker } from "./extensions/isolation.ts";
+import { RingNeighbours } from "./extensions/ring-neighbours.ts";
+import type { SwimDelegate, SwimHost } from "./host.ts";
+import { createMemberRecord, isEstablished, type MemberRecord } from "./members/member.ts";
+import { createMemberStore } from "./members/member-store.ts";
+import { MemberTable } from "./members/member-table.ts";
+import type { PushPullCodec } from "./members/push-pull-codec.ts";
+import { PendingAcks } from "./pending-acks.ts";
+import { getRetransmitClusterSize } from "./scaling.ts";
 
 /**
  * Capacity of the broadcast queue, which holds at most one update per member plus a refutation. If

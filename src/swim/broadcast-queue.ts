@@ -1,6 +1,6 @@
-import { binarySearch } from "../base/collections.js";
-import type { Bytes } from "../base/units.js";
-import { computeRetransmitLimit } from "./scaling.js";
+import { binarySearch } from "../base/collections.ts";
+import type { Bytes } from "../base/units.ts";
+import { computeRetransmitLimit } from "./scaling.ts";
 
 /** Options for {@link BroadcastQueue.add}. */
 interface BroadcastOptions {

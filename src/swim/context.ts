@@ -1,14 +1,14 @@
-import type { Instant } from "../base/units.js";
-import { createSwimBaseContext, type SwimBaseContext } from "./base-context.js";
-import type { SwimConfig } from "./config.js";
-import { AddressChangeVerifier } from "./extensions/address-change/address-change-verifier.js";
-import { NodeIdentityProbe } from "./extensions/address-change/name-probe.js";
-import { JoinStormSync } from "./extensions/join-storm-sync.js";
-import { RejoinVerifier } from "./extensions/rejoin-verifier.js";
-import type { SwimDelegate, SwimHost } from "./host.js";
-import { LocalStateBroadcaster } from "./local-state-broadcaster.js";
-import { PacketSender } from "./transport/packet-sender.js";
-import { StreamManager } from "./transport/stream-manager.js";
+import type { Instant } from "../base/units.ts";
+import { createSwimBaseContext, type SwimBaseContext } from "./base-context.ts";
+import type { SwimConfig } from "./config.ts";
+import { AddressChangeVerifier } from "./extensions/address-change/address-change-verifier.ts";
+import { NodeIdentityProbe } from "./extensions/address-change/name-probe.ts";
+import { JoinStormSync } from "./extensions/join-storm-sync.ts";
+import { RejoinVerifier } from "./extensions/rejoin-verifier.ts";
+import type { SwimDelegate, SwimHost } from "./host.ts";
+import { LocalStateBroadcaster } from "./local-state-broadcaster.ts";
+import { PacketSender } from "./transport/packet-sender.ts";
+import { StreamManager } from "./transport/stream-manager.ts";
 
 /** The state and components shared by the protocol code of one SWIM node. */
 export interface SwimContext extends SwimBaseContext {

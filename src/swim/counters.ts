@@ -1,7 +1,7 @@
-import { minutes } from "../base/units.js";
-import { initialDecodeErrorCounts } from "../wire/errors.js";
-import type { PacketMessage, StreamMessage } from "../wire/swim-messages.js";
-import { RecentCounter } from "./recent-counter.js";
+import { minutes } from "../base/units.ts";
+import { initialDecodeErrorCounts } from "../wire/errors.ts";
+import type { PacketMessage, StreamMessage } from "../wire/swim-messages.ts";
+import { RecentCounter } from "./recent-counter.ts";
 
 /** Monotonic counters of SWIM activity since startup. */
 export class SwimCounters {

@@ -1,9 +1,9 @@
-import { TokenBucket } from "../base/time/token-bucket.js";
-import type { Instant } from "../base/units.js";
-import type { SwimContext } from "./context.js";
-import { isDeadOrLeft, type ReadonlyMemberRecord } from "./members/member.js";
-import { createDeadMessage } from "./suspect-dead.js";
-import { getPacketBudgetBytes } from "./transport/packet-budget.js";
+import { TokenBucket } from "../base/time/token-bucket.ts";
+import type { Instant } from "../base/units.ts";
+import type { SwimContext } from "./context.ts";
+import { isDeadOrLeft, type ReadonlyMemberRecord } from "./members/member.ts";
+import { createDeadMessage } from "./suspect-dead.ts";
+import { getPacketBudgetBytes } from "./transport/packet-budget.ts";
 
 /** The members that one gossip tick sends packets to. */
 interface GossipTargets {

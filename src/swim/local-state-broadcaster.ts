@@ -4,19 +4,19 @@ import {
   formatAddress,
   formatIp,
   isSameAddress,
-} from "../base/cluster/address.js";
-import { assert } from "../base/errors.js";
-import type { Bytes, Instant } from "../base/units.js";
-import { emptyBytes } from "../wire/bytes.js";
-import { compoundPartOverheadBytes } from "../wire/compound.js";
-import { maxMetaBytes } from "../wire/limits.js";
-import { encodePacketMessage } from "../wire/packet.js";
-import type { AliveMessage, PushNodeState } from "../wire/swim-messages.js";
-import type { SwimBaseContext } from "./base-context.js";
-import type { MembershipUpdateSource } from "./host.js";
-import type { ReadonlyMemberRecord, SwimMember } from "./members/member.js";
-import { getMaxUserBroadcastBytes } from "./transport/packet-budget.js";
-import type { PacketSender } from "./transport/packet-sender.js";
+} from "../base/cluster/address.ts";
+import { assert } from "../base/errors.ts";
+import type { Bytes, Instant } from "../base/units.ts";
+import { emptyBytes } from "../wire/bytes.ts";
+import { compoundPartOverheadBytes } from "../wire/compound.ts";
+import { maxMetaBytes } from "../wire/limits.ts";
+import { encodePacketMessage } from "../wire/packet.ts";
+import type { AliveMessage, PushNodeState } from "../wire/swim-messages.ts";
+import type { SwimBaseContext } from "./base-context.ts";
+import type { MembershipUpdateSource } from "./host.ts";
+import type { ReadonlyMemberRecord, SwimMember } from "./members/member.ts";
+import { getMaxUserBroadcastBytes } from "./transport/packet-budget.ts";
+import type { PacketSender } from "./transport/packet-sender.ts";
 
 type LocalMemberDeps = SwimBaseContext & { readonly sender: PacketSender };
 

@@ -1,19 +1,19 @@
-import { type Address, formatAddress, isSameAddress } from "../base/cluster/address.js";
-import type { Bytes, Instant } from "../base/units.js";
-import { openPacket } from "../wire/envelope.js";
-import { decodePacket } from "../wire/packet.js";
-import type { PacketMessage, StreamMessage } from "../wire/swim-messages.js";
-import { handleAlive } from "./alive.js";
-import { recordDecodeError } from "./base-context.js";
-import type { SwimContext } from "./context.js";
-import { classifyPacket, type ReceivedPacketKind, recordTraffic } from "./counters.js";
-import { IsolationRecovery } from "./extensions/isolation-recovery.js";
-import { isPeerMessage, isPingFor } from "./extensions/peer-contact.js";
-import { PingHandler } from "./ping-handler.js";
-import type { Prober } from "./prober.js";
-import { handlePushPull } from "./push-pull.js";
-import { handleDeadMessage, handlePeerContact, handleSuspectMessage } from "./suspect-dead.js";
-import type { StreamListener, StreamReplyCallback } from "./transport/stream-manager.js";
+import { type Address, formatAddress, isSameAddress } from "../base/cluster/address.ts";
+import type { Bytes, Instant } from "../base/units.ts";
+import { openPacket } from "../wire/envelope.ts";
+import { decodePacket } from "../wire/packet.ts";
+import type { PacketMessage, StreamMessage } from "../wire/swim-messages.ts";
+import { handleAlive } from "./alive.ts";
+import { recordDecodeError } from "./base-context.ts";
+import type { SwimContext } from "./context.ts";
+import { classifyPacket, type ReceivedPacketKind, recordTraffic } from "./counters.ts";
+import { IsolationRecovery } from "./extensions/isolation-recovery.ts";
+import { isPeerMessage, isPingFor } from "./extensions/peer-contact.ts";
+import { PingHandler } from "./ping-handler.ts";
+import type { Prober } from "./prober.ts";
+import { handlePushPull } from "./push-pull.ts";
+import { handleDeadMessage, handlePeerContact, handleSuspectMessage } from "./suspect-dead.ts";
+import type { StreamListener, StreamReplyCallback } from "./transport/stream-manager.ts";
 
 /** Passes each incoming message to the component that handles it, and records contact with peers. */
 export class MessageDispatcher implements StreamListener {

@@ -1,4 +1,4 @@
-import type { Millis } from "../base/units.js";
+import type { Millis } from "../base/units.ts";
 
 /**
  * An event from the local failure detector (see {@link SwimHost.observe}), recorded to help

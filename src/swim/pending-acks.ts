@@ -1,7 +1,7 @@
-import type { Address } from "../base/cluster/address.js";
-import type { Bytes, Instant } from "../base/units.js";
-import type { PacketMessage } from "../wire/swim-messages.js";
-import { classifyPacket } from "./counters.js";
+import type { Address } from "../base/cluster/address.ts";
+import type { Bytes, Instant } from "../base/units.ts";
+import type { PacketMessage } from "../wire/swim-messages.ts";
+import { classifyPacket } from "./counters.ts";
 
 /** Callbacks for the response to a ping. */
 export interface AckHandler {

@@ -1,7 +1,7 @@
-import type { Instant, Millis } from "../base/units.js";
-import type { SwimBaseContext } from "./base-context.js";
-import type { ProbeTimeoutObservation } from "./observation.js";
-import type { Probe } from "./probe.js";
+import type { Instant, Millis } from "../base/units.ts";
+import type { SwimBaseContext } from "./base-context.ts";
+import type { ProbeTimeoutObservation } from "./observation.ts";
+import type { Probe } from "./probe.ts";
 
 /*
  * Diagnostics for probes that got no direct ack in time. The host records the reports, so that an

@@ -1,6 +1,6 @@
-import type { Instant, Millis } from "../base/units.js";
-import type { ReadonlyMemberRecord } from "./members/member.js";
-import type { OutboundStreamStatus } from "./transport/stream-manager.js";
+import type { Instant, Millis } from "../base/units.ts";
+import type { ReadonlyMemberRecord } from "./members/member.ts";
+import type { OutboundStreamStatus } from "./transport/stream-manager.ts";
 
 /** The state of one probe in flight: direct ping, indirect pings and TCP fallback (SWIM section 3.1). */
 export class Probe {

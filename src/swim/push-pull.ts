@@ -4,23 +4,23 @@ import {
   formatAddress,
   isSameAddress,
   isSameIp,
-} from "../base/cluster/address.js";
-import type { Bytes, Instant, Millis } from "../base/units.js";
-import type { PushNodeState, PushPullMessage } from "../wire/swim-messages.js";
-import { handleAlive, isValidAliveMessage } from "./alive.js";
-import { pickRandomAlivePeers, recordDecodeError } from "./base-context.js";
-import type { SwimContext } from "./context.js";
-import type { MembershipUpdateSource } from "./host.js";
-import { isDeadOrLeft, type ReadonlyMemberRecord, type SwimMember } from "./members/member.js";
-import type { OutgoingPushPull } from "./members/push-pull-codec.js";
-import { scalePushPullInterval } from "./scaling.js";
+} from "../base/cluster/address.ts";
+import type { Bytes, Instant, Millis } from "../base/units.ts";
+import type { PushNodeState, PushPullMessage } from "../wire/swim-messages.ts";
+import { handleAlive, isValidAliveMessage } from "./alive.ts";
+import { pickRandomAlivePeers, recordDecodeError } from "./base-context.ts";
+import type { SwimContext } from "./context.ts";
+import type { MembershipUpdateSource } from "./host.ts";
+import { isDeadOrLeft, type ReadonlyMemberRecord, type SwimMember } from "./members/member.ts";
+import type { OutgoingPushPull } from "./members/push-pull-codec.ts";
+import { scalePushPullInterval } from "./scaling.ts";
 import {
   createSuspectMessage,
   handleDeadMessage,
   handleSuspectMessage,
   isIsolated,
-} from "./suspect-dead.js";
-import type { StreamOutcome, StreamReplyCallback } from "./transport/stream-manager.js";
+} from "./suspect-dead.ts";
+import type { StreamOutcome, StreamReplyCallback } from "./transport/stream-manager.ts";
 
 /*
  * Push/pull anti-entropy. Two nodes exchange their full state over TCP, on join and periodically

@@ -1,4 +1,4 @@
-import type { Instant, Millis } from "../base/units.js";
+import type { Instant, Millis } from "../base/units.ts";
 
 /** Counts events, and returns to zero when none has occurred for a given period. */
 export class RecentCounter {

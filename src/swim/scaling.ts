@@ -1,6 +1,6 @@
-import type { Millis } from "../base/units.js";
-import { allGossipExtensions, type SwimConfig } from "./config.js";
-import type { MemberTable } from "./members/member-table.js";
+import type { Millis } from "../base/units.ts";
+import { allGossipExtensions, type SwimConfig } from "./config.ts";
+import type { MemberTable } from "./members/member-table.ts";
 
 /**
  * Lower bound on the cluster size from which the retransmit limit is computed. Without it, smaller

@@ -1,8 +1,8 @@
-import type { Instant } from "../base/units.js";
-import type { DeadMessage, SuspectMessage } from "../wire/swim-messages.js";
-import type { SwimContext } from "./context.js";
-import { isolationThresholdIntervals } from "./extensions/isolation.js";
-import type { DepartureCause } from "./host.js";
+import type { Instant } from "../base/units.ts";
+import type { DeadMessage, SuspectMessage } from "../wire/swim-messages.ts";
+import type { SwimContext } from "./context.ts";
+import { isolationThresholdIntervals } from "./extensions/isolation.ts";
+import type { DepartureCause } from "./host.ts";
 import {
   endSuspicion,
   isDeadOrLeft,
@@ -10,10 +10,10 @@ import {
   type MembershipUpdateContext,
   type ReadonlyMemberRecord,
   type SwimMember,
-} from "./members/member.js";
-import type { MemberDepartedObservation } from "./observation.js";
-import { computeMinSuspicionTimeout } from "./scaling.js";
-import { Suspicion, type SuspicionBounds } from "./suspicion.js";
+} from "./members/member.ts";
+import type { MemberDepartedObservation } from "./observation.ts";
+import { computeMinSuspicionTimeout } from "./scaling.ts";
+import { Suspicion, type SuspicionBounds } from "./suspicion.ts";
 
 /* Handles suspect and dead messages, and declares a suspect dead when its suspicion times out. */
 

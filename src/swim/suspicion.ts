@@ -1,5 +1,5 @@
-import type { CancelTimer } from "../base/time/timers.js";
-import type { Instant, Millis } from "../base/units.js";
+import type { CancelTimer } from "../base/time/timers.ts";
+import type { Instant, Millis } from "../base/units.ts";
 
 /**
  * The minimum and maximum suspicion timeout, and the number of confirmations that reduce it to the

@@ -1,6 +1,6 @@
 import { accessSync, constants, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { getErrnoCode } from "../base/system-errors.js";
+import { getErrnoCode } from "../base/system-errors.ts";
 
 /** The type of file at a path. */
 export type PathKind = "missing" | "directory" | "file" | "other";

@@ -1,4 +1,4 @@
-import { type Millis, maxTimerDelay } from "../base/units.js";
+import { type Millis, maxTimerDelay } from "../base/units.ts";
 
 /** Calls `callback` after `delay`. Returns a function that cancels the timer. */
 export function scheduleTimeout(delay: Millis, callback: () => void): () => void {

@@ -1,10 +1,10 @@
 import { type CipherGCMTypes, createCipheriv, createDecipheriv } from "node:crypto";
-import { assert } from "../base/errors.js";
-import type { Bytes } from "../base/units.js";
-import { toUint8Array } from "./bytes.js";
-import { AuthenticationError, DecodeError } from "./errors.js";
-import { resemblesPlaintextFrame } from "./frame-heuristics.js";
-import type { Keyring } from "./keyring.js";
+import { assert } from "../base/errors.ts";
+import type { Bytes } from "../base/units.ts";
+import { toUint8Array } from "./bytes.ts";
+import { AuthenticationError, DecodeError } from "./errors.ts";
+import { resemblesPlaintextFrame } from "./frame-heuristics.ts";
+import type { Keyring } from "./keyring.ts";
 
 /*
  * AES-GCM encryption as used by memberlist. An encrypted payload consists of version, nonce,

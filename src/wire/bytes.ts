@@ -1,4 +1,4 @@
-import type { Bytes } from "../base/units.js";
+import type { Bytes } from "../base/units.ts";
 
 export const emptyBytes: Bytes = new Uint8Array(0);
 

@@ -1,8 +1,8 @@
-import { assert } from "../base/errors.js";
-import type { Bytes } from "../base/units.js";
-import { DecodeError } from "./errors.js";
-import { maxCompoundParts } from "./limits.js";
-import { messageTypes } from "./swim-messages.js";
+import { assert } from "../base/errors.ts";
+import type { Bytes } from "../base/units.ts";
+import { DecodeError } from "./errors.ts";
+import { maxCompoundParts } from "./limits.ts";
+import { messageTypes } from "./swim-messages.ts";
 
 /** Fixed overhead of a compound message: the type byte and the part count. */
 export const compoundOverheadBytes = 2;

@@ -1,13 +1,13 @@
 import { crc32 } from "node:zlib";
-import type { Bytes } from "../base/units.js";
-import { decryptPayload, encryptionOverheadBytes, encryptPayload } from "./aead.js";
-import { emptyBytes, readUintBE, toUint8Array, writeUint32BE } from "./bytes.js";
-import { DecodeError, tryDecode } from "./errors.js";
-import { resemblesPlaintextFrame } from "./frame-heuristics.js";
-import type { Keyring } from "./keyring.js";
-import { maxPacketBytes } from "./limits.js";
-import { compressFrame } from "./lzw.js";
-import { messageTypes } from "./swim-messages.js";
+import type { Bytes } from "../base/units.ts";
+import { decryptPayload, encryptionOverheadBytes, encryptPayload } from "./aead.ts";
+import { emptyBytes, readUintBE, toUint8Array, writeUint32BE } from "./bytes.ts";
+import { DecodeError, tryDecode } from "./errors.ts";
+import { resemblesPlaintextFrame } from "./frame-heuristics.ts";
+import type { Keyring } from "./keyring.ts";
+import { maxPacketBytes } from "./limits.ts";
+import { compressFrame } from "./lzw.ts";
+import { messageTypes } from "./swim-messages.ts";
 
 /** The keyring that identifies a packet as belonging to this cluster. */
 export interface PacketSecurityConfig {

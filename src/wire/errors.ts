@@ -1,4 +1,4 @@
-import type { Bytes } from "../base/units.js";
+import type { Bytes } from "../base/units.ts";
 
 /**
  * Initial values of the decode error counters, keyed by reason. The set of reasons is fixed, which

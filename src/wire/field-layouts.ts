@@ -1,8 +1,8 @@
-import { type Bytes, type Millis, nanosPerMilli } from "../base/units.js";
-import { emptyBytes } from "./bytes.js";
-import { DecodeError } from "./errors.js";
-import { maxLamportTime, maxU8, maxU16, maxU32 } from "./msgpack-reader.js";
-import type { FieldLayout, MsgpackLayout } from "./struct.js";
+import { type Bytes, type Millis, nanosPerMilli } from "../base/units.ts";
+import { emptyBytes } from "./bytes.ts";
+import { DecodeError } from "./errors.ts";
+import { maxLamportTime, maxU8, maxU16, maxU32 } from "./msgpack-reader.ts";
+import type { FieldLayout, MsgpackLayout } from "./struct.ts";
 
 /* Field layouts for {@link StructLayout} definitions. nil decodes to the zero value. */
 

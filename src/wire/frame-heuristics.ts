@@ -1,5 +1,5 @@
-import type { Bytes } from "../base/units.js";
-import { messageTypes } from "./swim-messages.js";
+import type { Bytes } from "../base/units.ts";
+import { messageTypes } from "./swim-messages.ts";
 
 /*
  * Distinguishes a member with other encryption settings from a health check or a port scan by the

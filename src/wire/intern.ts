@@ -1,5 +1,5 @@
-import type { Bytes } from "../base/units.js";
-import { emptyBytes } from "./bytes.js";
+import type { Bytes } from "../base/units.ts";
+import { emptyBytes } from "./bytes.ts";
 
 /* Interning caches, so that identical bytes in different packets decode to one shared value. */
 

@@ -1,6 +1,6 @@
-import { bytesEqual } from "../base/cluster/address.js";
-import { OperatorError } from "../base/errors.js";
-import type { Bytes } from "../base/units.js";
+import { bytesEqual } from "../base/cluster/address.ts";
+import { OperatorError } from "../base/errors.ts";
+import type { Bytes } from "../base/units.ts";
 
 /**
  * Relaxes encryption while a running cluster is switched to it (memberlist's GossipVerifyIncoming and

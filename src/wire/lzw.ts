@@ -1,11 +1,11 @@
-import { assert } from "../base/errors.js";
-import type { Bytes } from "../base/units.js";
-import { emptyBytes } from "./bytes.js";
-import { DecodeError } from "./errors.js";
-import { uint8Layout, zeroCopyBytesLayout } from "./field-layouts.js";
-import { MsgpackReader } from "./msgpack-reader.js";
-import { encodeWithLayout, StructLayout } from "./struct.js";
-import { messageTypes } from "./swim-messages.js";
+import { assert } from "../base/errors.ts";
+import type { Bytes } from "../base/units.ts";
+import { emptyBytes } from "./bytes.ts";
+import { DecodeError } from "./errors.ts";
+import { uint8Layout, zeroCopyBytesLayout } from "./field-layouts.ts";
+import { MsgpackReader } from "./msgpack-reader.ts";
+import { encodeWithLayout, StructLayout } from "./struct.ts";
+import { messageTypes } from "./swim-messages.ts";
 
 /*
  * memberlist's compressed frames.

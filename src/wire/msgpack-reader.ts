@@ -1,11 +1,11 @@
-import { getMsgpackLengthFieldBytes, isMsgpackStringTag } from "../base/msgpack-tags.js";
-import { compareByName } from "../base/text/compare-strings.js";
-import type { Bytes } from "../base/units.js";
-import { readUintBE } from "./bytes.js";
-import { DecodeError } from "./errors.js";
-import { bytesEqualAt, internBytes, internString } from "./intern.js";
-import { MsgpackScanner } from "./msgpack-scanner.js";
-import { decodeText } from "./text.js";
+import { getMsgpackLengthFieldBytes, isMsgpackStringTag } from "../base/msgpack-tags.ts";
+import { compareByName } from "../base/text/compare-strings.ts";
+import type { Bytes } from "../base/units.ts";
+import { readUintBE } from "./bytes.ts";
+import { DecodeError } from "./errors.ts";
+import { bytesEqualAt, internBytes, internString } from "./intern.ts";
+import { MsgpackScanner } from "./msgpack-scanner.ts";
+import { decodeText } from "./text.ts";
 
 export const maxU8 = 0xff;
 export const maxU16 = 0xffff;

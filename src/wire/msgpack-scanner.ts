@@ -3,10 +3,10 @@ import {
   getMsgpackBodyBytes,
   getMsgpackLengthFieldBytes,
   neverUsedMsgpackTag,
-} from "../base/msgpack-tags.js";
-import type { Bytes } from "../base/units.js";
-import { readUintBE } from "./bytes.js";
-import { DecodeError } from "./errors.js";
+} from "../base/msgpack-tags.ts";
+import type { Bytes } from "../base/units.ts";
+import { readUintBE } from "./bytes.ts";
+import { DecodeError } from "./errors.ts";
 
 /**
  * Incrementally finds the end of one MessagePack value that may arrive in chunks. It handles any

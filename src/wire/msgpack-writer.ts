@@ -1,7 +1,7 @@
-import { assert } from "../base/errors.js";
-import type { Bytes } from "../base/units.js";
-import { writeUint32BE } from "./bytes.js";
-import { encodeText } from "./text.js";
+import { assert } from "../base/errors.ts";
+import type { Bytes } from "../base/units.ts";
+import { writeUint32BE } from "./bytes.ts";
+import { encodeText } from "./text.ts";
 
 /**
  * Size of the shared slab that small messages are sliced from. Slicing avoids the cost of

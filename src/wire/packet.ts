@@ -1,22 +1,22 @@
-import type { Bytes } from "../base/units.js";
-import { unpackCompound } from "./compound.js";
-import { DecodeError } from "./errors.js";
-import { bytesEqualAt, hashBytes } from "./intern.js";
+import type { Bytes } from "../base/units.ts";
+import { unpackCompound } from "./compound.ts";
+import { DecodeError } from "./errors.ts";
+import { bytesEqualAt, hashBytes } from "./intern.ts";
 import {
   maxPacketDecompressedBytes,
   maxPacketDepth,
   maxPacketErrors,
   maxPacketMessages,
-} from "./limits.js";
-import { decompressFrame } from "./lzw.js";
-import { MsgpackReader } from "./msgpack-reader.js";
-import { sharedMsgpackWriter } from "./msgpack-writer.js";
+} from "./limits.ts";
+import { decompressFrame } from "./lzw.ts";
+import { MsgpackReader } from "./msgpack-reader.ts";
+import { sharedMsgpackWriter } from "./msgpack-writer.ts";
 import {
   type AliveMessage,
   messageTypes,
   type PacketMessage,
   packetMessageCodecs,
-} from "./swim-messages.js";
+} from "./swim-messages.ts";
 
 /** State for decoding one packet. All nested frames share the same limits. */
 interface PacketDecodeState {

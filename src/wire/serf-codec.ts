@@ -1,21 +1,21 @@
-import type { VivaldiPosition } from "../base/cluster/coordinate-distance.js";
-import type { Bytes } from "../base/units.js";
-import { DecodeError, tryDecode } from "./errors.js";
-import { createArrayLayout, floatLayout, tagMapLayout } from "./field-layouts.js";
-import { MsgpackReader } from "./msgpack-reader.js";
+import type { VivaldiPosition } from "../base/cluster/coordinate-distance.ts";
+import type { Bytes } from "../base/units.ts";
+import { DecodeError, tryDecode } from "./errors.ts";
+import { createArrayLayout, floatLayout, tagMapLayout } from "./field-layouts.ts";
+import { MsgpackReader } from "./msgpack-reader.ts";
 import {
   type QueryFilter,
   queryFilterCodecs,
   type SerfMessage,
   serfMessageCodecs,
-} from "./serf-messages.js";
+} from "./serf-messages.ts";
 import {
   encodeWithLayout,
   type MessageCodecRegistry,
   type MsgpackLayout,
   StructLayout,
-} from "./struct.js";
-import { decodeText, encodeText } from "./text.js";
+} from "./struct.ts";
+import { decodeText, encodeText } from "./text.ts";
 
 /** Encodes a Serf message, including its type byte. The caller owns the result. */
 export function encodeSerfMessage(message: SerfMessage): Bytes {

@@ -1,7 +1,7 @@
-import { assert } from "../base/errors.js";
-import type { Bytes, Millis } from "../base/units.js";
-import { emptyBytes } from "./bytes.js";
-import { DecodeError } from "./errors.js";
+import { assert } from "../base/errors.ts";
+import type { Bytes, Millis } from "../base/units.ts";
+import { emptyBytes } from "./bytes.ts";
+import { DecodeError } from "./errors.ts";
 import {
   boolLayout,
   createArrayLayout,
@@ -16,16 +16,16 @@ import {
   uint16Layout,
   uint32Layout,
   zeroCopyBytesLayout,
-} from "./field-layouts.js";
-import { maxEventSlots, maxPushPullMembers, maxPushPullUserEvents } from "./limits.js";
-import { maxLamportTime } from "./msgpack-reader.js";
+} from "./field-layouts.ts";
+import { maxEventSlots, maxPushPullMembers, maxPushPullUserEvents } from "./limits.ts";
+import { maxLamportTime } from "./msgpack-reader.ts";
 import {
   type DecodedValue,
   type FieldLayout,
   MessageCodecRegistry,
   type MsgpackLayout,
   StructLayout,
-} from "./struct.js";
+} from "./struct.ts";
 
 /*
  * Serf's messages and their MessagePack layouts. The definitions mirror the structs in Serf's

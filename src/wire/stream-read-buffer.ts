@@ -1,9 +1,9 @@
-import type { Bytes } from "../base/units.js";
-import { toUint8Array } from "./bytes.js";
-import { DecodeError } from "./errors.js";
-import { maxStreamBytes, maxStreamValueBytes } from "./limits.js";
-import { MsgpackReader } from "./msgpack-reader.js";
-import { MsgpackScanner } from "./msgpack-scanner.js";
+import type { Bytes } from "../base/units.ts";
+import { toUint8Array } from "./bytes.ts";
+import { DecodeError } from "./errors.ts";
+import { maxStreamBytes, maxStreamValueBytes } from "./limits.ts";
+import { MsgpackReader } from "./msgpack-reader.ts";
+import { MsgpackScanner } from "./msgpack-scanner.ts";
 
 /**
  * A resumable stream parser. It yields when it needs more bytes and is resumed with the next chunk.

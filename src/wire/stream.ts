@@ -1,8 +1,8 @@
-import type { Bytes } from "../base/units.js";
-import { decryptPayload, encryptionOverheadBytes, encryptPayload } from "./aead.js";
-import { concatBytes, emptyBytes, readUintBE, writeUint32BE } from "./bytes.js";
-import { checkUnlabelled, type PacketSealOptions, type PacketSecurityConfig } from "./envelope.js";
-import { AuthenticationError, DecodeError, tryDecode } from "./errors.js";
+import type { Bytes } from "../base/units.ts";
+import { decryptPayload, encryptionOverheadBytes, encryptPayload } from "./aead.ts";
+import { concatBytes, emptyBytes, readUintBE, writeUint32BE } from "./bytes.ts";
+import { checkUnlabelled, type PacketSealOptions, type PacketSecurityConfig } from "./envelope.ts";
+import { AuthenticationError, DecodeError, tryDecode } from "./errors.ts";
 import {
   boolLayout,
   internedBytesLayout,
@@ -11,25 +11,25 @@ import {
   uint16Layout,
   uint32Layout,
   versionVectorLayout,
-} from "./field-layouts.js";
-import { resemblesEncryptedStream, resemblesPlaintextFrame } from "./frame-heuristics.js";
-import type { Keyring } from "./keyring.js";
+} from "./field-layouts.ts";
+import { resemblesEncryptedStream, resemblesPlaintextFrame } from "./frame-heuristics.ts";
+import type { Keyring } from "./keyring.ts";
 import {
   maxEncryptedStreamBytes,
   maxPushPullMembers,
   maxStreamBytes,
   maxUserMessageBytes,
   maxUserStateBytes,
-} from "./limits.js";
-import { compressFrame, decompressFrame } from "./lzw.js";
-import { MsgpackScanner } from "./msgpack-scanner.js";
-import { sharedMsgpackWriter } from "./msgpack-writer.js";
+} from "./limits.ts";
+import { compressFrame, decompressFrame } from "./lzw.ts";
+import { MsgpackScanner } from "./msgpack-scanner.ts";
+import { sharedMsgpackWriter } from "./msgpack-writer.ts";
 import {
   createDecodeLimitError,
   type StreamParser,
   StreamReadBuffer,
-} from "./stream-read-buffer.js";
-import { encodeWithLayout, type FieldLayout, StructLayout } from "./struct.js";
+} from "./stream-read-buffer.ts";
+import { encodeWithLayout, type FieldLayout, StructLayout } from "./struct.ts";
 import {
   ackLayout,
   messageTypes,
@@ -37,7 +37,7 @@ import {
   type PushNodeState,
   pingLayout,
   type StreamMessage,
-} from "./swim-messages.js";
+} from "./swim-messages.ts";
 
 /**
  * Options for encoding a stream message. If compression is enabled, a stream message is always

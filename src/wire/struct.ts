@@ -1,6 +1,6 @@
-import type { Bytes } from "../base/units.js";
-import { getStructFieldCount, type MsgpackReader, StructFields } from "./msgpack-reader.js";
-import { type MsgpackWriter, sharedMsgpackWriter } from "./msgpack-writer.js";
+import type { Bytes } from "../base/units.ts";
+import { getStructFieldCount, type MsgpackReader, StructFields } from "./msgpack-reader.ts";
+import { type MsgpackWriter, sharedMsgpackWriter } from "./msgpack-writer.ts";
 
 /** Describes how a value is encoded in MessagePack. */
 export interface MsgpackLayout<Value> {

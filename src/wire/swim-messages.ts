@@ -1,4 +1,4 @@
-import type { Bytes } from "../base/units.js";
+import type { Bytes } from "../base/units.ts";
 import {
   boolLayout,
   internedBytesLayout,
@@ -9,8 +9,8 @@ import {
   uint32Layout,
   versionVectorLayout,
   zeroCopyBytesLayout,
-} from "./field-layouts.js";
-import { type DecodedValue, MessageCodecRegistry, StructLayout } from "./struct.js";
+} from "./field-layouts.ts";
+import { type DecodedValue, MessageCodecRegistry, StructLayout } from "./struct.ts";
 
 /*
  * memberlist's messages and their MessagePack layouts. The definitions mirror the structs in

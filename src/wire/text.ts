@@ -1,5 +1,5 @@
-import type { Bytes } from "../base/units.js";
-import { concatBytes, toUint8Array } from "./bytes.js";
+import type { Bytes } from "../base/units.ts";
+import { concatBytes, toUint8Array } from "./bytes.ts";
 
 const replacement = "\ufffd";
 

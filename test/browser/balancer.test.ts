@@ -2,12 +2,12 @@ import { writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { Agent, runCli } from "../support/agent/agents.js";
-import { freshNet } from "../support/harness/loopback.js";
-import { createTempDir, removeTempDir } from "../support/harness/temp-dir.js";
-import { startBrowser } from "../support/page/browser.js";
-import { getPageViolations, openPage } from "../support/page/open-page.js";
-import { Haproxy } from "../traffic/support/haproxy.js";
+import { Agent, runCli } from "../support/agent/agents.ts";
+import { freshNet } from "../support/harness/loopback.ts";
+import { createTempDir, removeTempDir } from "../support/harness/temp-dir.ts";
+import { startBrowser } from "../support/page/browser.ts";
+import { getPageViolations, openPage } from "../support/page/open-page.ts";
+import { Haproxy } from "../traffic/support/haproxy.ts";
 
 test("the page shows the verdicts for HAProxy's servers during a drain, maintenance and drift", async () => {
   const ip = freshNet();

@@ -2,11 +2,11 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Browser } from "playwright-core";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
-import { Agent } from "../support/agent/agents.js";
-import { freshIp } from "../support/harness/loopback.js";
-import { startBrowser } from "../support/page/browser.js";
-import { getPageViolations, openPage } from "../support/page/open-page.js";
-import { tempDir } from "../support/temp-dir.js";
+import { Agent } from "../support/agent/agents.ts";
+import { freshIp } from "../support/harness/loopback.ts";
+import { startBrowser } from "../support/page/browser.ts";
+import { getPageViolations, openPage } from "../support/page/open-page.ts";
+import { tempDir } from "../support/temp-dir.ts";
 
 let browser: Browser;
 beforeAll(async () => {

@@ -1,16 +1,16 @@
 import type { Browser, Locator, Page } from "playwright-core";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { balancerStatus, serverStatus } from "../support/lb/balancer-status.js";
-import { createMemberInfo } from "../support/members.js";
-import { startBrowser } from "../support/page/browser.js";
+import { balancerStatus, serverStatus } from "../support/lb/balancer-status.ts";
+import { createMemberInfo } from "../support/members.ts";
+import { startBrowser } from "../support/page/browser.ts";
 import {
   findClippedText,
   findLowContrastText,
   findOverlappingCells,
-} from "../support/page/layout-checks.js";
-import { createDegradedAgent, createLargeClusterAgent } from "../support/page/page-fixtures.js";
-import { ScriptedAgent } from "../support/page/scripted-agent.js";
-import { openScriptedPage } from "../support/page/scripted-page.js";
+} from "../support/page/layout-checks.ts";
+import { createDegradedAgent, createLargeClusterAgent } from "../support/page/page-fixtures.ts";
+import { ScriptedAgent } from "../support/page/scripted-agent.ts";
+import { openScriptedPage } from "../support/page/scripted-page.ts";
 
 let browser: Browser;
 beforeAll(async () => {

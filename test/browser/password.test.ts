@@ -1,9 +1,9 @@
 import type { Browser } from "playwright-core";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { Agent } from "../support/agent/agents.js";
-import { startBrowser } from "../support/page/browser.js";
-import { missingPrograms } from "../support/system/programs.js";
-import { Network } from "../traffic/support/network.js";
+import { Agent } from "../support/agent/agents.ts";
+import { startBrowser } from "../support/page/browser.ts";
+import { missingPrograms } from "../support/system/programs.ts";
+import { Network } from "../traffic/support/network.ts";
 
 const shouldSkip = missingPrograms("ip").length > 0 || process.getuid?.() !== 0;
 const token = "sé:cret";

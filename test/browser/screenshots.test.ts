@@ -4,15 +4,15 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { Browser, BrowserContextOptions, Page } from "playwright-core";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { startBrowser } from "../support/page/browser.js";
-import { createHandlerStatus } from "../support/page/handler-status.js";
-import { openPage } from "../support/page/open-page.js";
+import { startBrowser } from "../support/page/browser.ts";
+import { createHandlerStatus } from "../support/page/handler-status.ts";
+import { openPage } from "../support/page/open-page.ts";
 import {
   createDegradedAgent,
   createHealthyAgent,
   createLargeClusterAgent,
-} from "../support/page/page-fixtures.js";
-import type { ScriptedAgent } from "../support/page/scripted-agent.js";
+} from "../support/page/page-fixtures.ts";
+import type { ScriptedAgent } from "../support/page/scripted-agent.ts";
 
 /**
  * With `GOSSIPD_PICTURES=1`, regenerates the screenshots used in the docs. Otherwise, only

@@ -1,14 +1,14 @@
 import type { Browser, Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
-import { defaultWaitTimeout, eventually } from "../support/harness/waiting.js";
-import { createMemberInfo } from "../support/members.js";
-import { startBrowser } from "../support/page/browser.js";
+import { defaultWaitTimeout, eventually } from "../support/harness/waiting.ts";
+import { createMemberInfo } from "../support/members.ts";
+import { startBrowser } from "../support/page/browser.ts";
 import {
   findClippedText,
   findLowContrastText,
   findOverlappingCells,
-} from "../support/page/layout-checks.js";
-import { getPageViolations, openPage } from "../support/page/open-page.js";
+} from "../support/page/layout-checks.ts";
+import { getPageViolations, openPage } from "../support/page/open-page.ts";
 import {
   createDegradedAgent,
   createDrainingAgent,
@@ -16,8 +16,8 @@ import {
   createOutageAgent,
   fiveMembers,
   manyMembers,
-} from "../support/page/page-fixtures.js";
-import { ScriptedAgent } from "../support/page/scripted-agent.js";
+} from "../support/page/page-fixtures.ts";
+import { ScriptedAgent } from "../support/page/scripted-agent.ts";
 
 let browser: Browser;
 let agent: ScriptedAgent | undefined;

@@ -1,9 +1,9 @@
 import type { Browser, Page } from "playwright-core";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { createMemberInfo } from "../support/members.js";
-import { startBrowser } from "../support/page/browser.js";
-import { ScriptedAgent } from "../support/page/scripted-agent.js";
-import { openScriptedPage } from "../support/page/scripted-page.js";
+import { createMemberInfo } from "../support/members.ts";
+import { startBrowser } from "../support/page/browser.ts";
+import { ScriptedAgent } from "../support/page/scripted-agent.ts";
+import { openScriptedPage } from "../support/page/scripted-page.ts";
 
 let browser: Browser;
 beforeAll(async () => {

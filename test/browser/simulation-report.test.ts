@@ -2,9 +2,9 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import type { Browser, Page } from "playwright-core";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { runCli } from "../support/agent/agents.js";
-import { createTempDir, removeTempDir } from "../support/harness/temp-dir.js";
-import { startBrowser } from "../support/page/browser.js";
+import { runCli } from "../support/agent/agents.ts";
+import { createTempDir, removeTempDir } from "../support/harness/temp-dir.ts";
+import { startBrowser } from "../support/page/browser.ts";
 
 const directory = createTempDir("report");
 let browser: Browser;

@@ -1,14 +1,14 @@
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, afterEach, beforeEach, expect, test } from "vitest";
-import { defaultWaitTimeout, timeUntil } from "../support/harness/waiting.js";
-import { startLoad } from "../traffic/harness/start-load.js";
-import type { LoadGenerator } from "../traffic/support/load-client.js";
-import { AutoscaleStack } from "./autoscale/stack.js";
-import { docker } from "./support/engine.js";
-import { expectRecovered } from "./support/losses.js";
-import { requireMemoryController } from "./support/resource-limits.js";
-import { recordResult } from "./support/results.js";
+import { defaultWaitTimeout, timeUntil } from "../support/harness/waiting.ts";
+import { startLoad } from "../traffic/harness/start-load.ts";
+import type { LoadGenerator } from "../traffic/support/load-client.ts";
+import { AutoscaleStack } from "./autoscale/stack.ts";
+import { docker } from "./support/engine.ts";
+import { expectRecovered } from "./support/losses.ts";
+import { requireMemoryController } from "./support/resource-limits.ts";
+import { recordResult } from "./support/results.ts";
 
 const stack = new AutoscaleStack();
 const { project } = stack;

@@ -1,11 +1,11 @@
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from "vitest";
-import { timeUntil } from "../support/harness/waiting.js";
-import { LoadGenerator } from "../traffic/support/load-client.js";
-import { diagnose, extractRemedyCommands, formatFinding } from "./support/doctor.js";
-import { docker } from "./support/engine.js";
-import { expectRecovered } from "./support/losses.js";
-import { ComposeProject } from "./support/project.js";
-import { countRequests, recordResult } from "./support/results.js";
+import { timeUntil } from "../support/harness/waiting.ts";
+import { LoadGenerator } from "../traffic/support/load-client.ts";
+import { diagnose, extractRemedyCommands, formatFinding } from "./support/doctor.ts";
+import { docker } from "./support/engine.ts";
+import { expectRecovered } from "./support/losses.ts";
+import { ComposeProject } from "./support/project.ts";
+import { countRequests, recordResult } from "./support/results.ts";
 
 const project = new ComposeProject({ stack: "cache" });
 const nodes = ["cache1", "cache2", "cache3", "cache4"];

@@ -2,10 +2,10 @@ import { readFileSync } from "node:fs";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { parseAllDocuments } from "yaml";
 import manifest from "../../package.json" with { type: "json" };
-import { timeUntil } from "../support/harness/waiting.js";
-import { buildImage, type Host, Hosts, toolsImage } from "./image/hosts.js";
-import { docker, gossipdImage } from "./support/engine.js";
-import { recordResult } from "./support/results.js";
+import { timeUntil } from "../support/harness/waiting.ts";
+import { buildImage, type Host, Hosts, toolsImage } from "./image/hosts.ts";
+import { docker, gossipdImage } from "./support/engine.ts";
+import { recordResult } from "./support/results.ts";
 
 const stack = "image";
 const copiedImage = "gossipd-test-image-copied";

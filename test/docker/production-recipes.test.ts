@@ -2,13 +2,13 @@
 import { once } from "node:events";
 import { get } from "node:http";
 import { describe, expect, test } from "vitest";
-import { readCodeBlock, readShellBlock } from "../support/docs/doc-pages.js";
-import { eventually, pause, timeUntil } from "../support/harness/waiting.js";
-import { startLoad } from "../traffic/harness/start-load.js";
-import { readCommonName, writeCertificate } from "./production/certificate.js";
-import { checklist, Site, siteAddress } from "./production/site.js";
-import { buildTimeout, docker, run } from "./support/engine.js";
-import { ensureImage } from "./support/setup.js";
+import { readCodeBlock, readShellBlock } from "../support/docs/doc-pages.ts";
+import { eventually, pause, timeUntil } from "../support/harness/waiting.ts";
+import { startLoad } from "../traffic/harness/start-load.ts";
+import { readCommonName, writeCertificate } from "./production/certificate.ts";
+import { checklist, Site, siteAddress } from "./production/site.ts";
+import { buildTimeout, docker, run } from "./support/engine.ts";
+import { ensureImage } from "./support/setup.ts";
 
 const options = { timeout: 2 * buildTimeout };
 

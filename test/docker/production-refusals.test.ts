@@ -2,8 +2,8 @@
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { createTempDir, removeTempDir } from "../support/harness/temp-dir.js";
-import { Site } from "./production/site.js";
+import { createTempDir, removeTempDir } from "../support/harness/temp-dir.ts";
+import { Site } from "./production/site.ts";
 
 const severalHosts = { WEB_HOSTS: "127.0.0.1", BALANCER_HOSTS: "127.0.0.1" };
 

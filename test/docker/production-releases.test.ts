@@ -1,13 +1,13 @@
 // How the site's deploy.sh treats a release: its watch, its image, its jobs, and what it cleans up.
 import { existsSync, mkdirSync, utimesSync, writeFileSync } from "node:fs";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { signalGroup } from "../../src/system/processes/process-group.js";
-import { readCodeBlock } from "../support/docs/doc-pages.js";
-import { pause, timeUntil } from "../support/harness/waiting.js";
-import { findProgram } from "../support/system/programs.js";
-import { startLoad } from "../traffic/harness/start-load.js";
-import { checklist, Site, siteAddress } from "./production/site.js";
-import { buildTimeout, docker, run } from "./support/engine.js";
+import { signalGroup } from "../../src/system/processes/process-group.ts";
+import { readCodeBlock } from "../support/docs/doc-pages.ts";
+import { pause, timeUntil } from "../support/harness/waiting.ts";
+import { findProgram } from "../support/system/programs.ts";
+import { startLoad } from "../traffic/harness/start-load.ts";
+import { checklist, Site, siteAddress } from "./production/site.ts";
+import { buildTimeout, docker, run } from "./support/engine.ts";
 
 const options = { timeout: 2 * buildTimeout };
 

@@ -1,16 +1,16 @@
 // "deploy.sh rollback" on one host.
 import { describe, expect, test } from "vitest";
-import { readCodeBlock, readShellBlock } from "../support/docs/doc-pages.js";
-import { timeUntil } from "../support/harness/waiting.js";
-import { startLoad } from "../traffic/harness/start-load.js";
+import { readCodeBlock, readShellBlock } from "../support/docs/doc-pages.ts";
+import { timeUntil } from "../support/harness/waiting.ts";
+import { startLoad } from "../traffic/harness/start-load.ts";
 import {
   checklist,
   findUndoTarget,
   parseKeptReleases,
   Site,
   siteAddress,
-} from "./production/site.js";
-import { buildTimeout, docker } from "./support/engine.js";
+} from "./production/site.ts";
+import { buildTimeout, docker } from "./support/engine.ts";
 
 describe("a rollback", { timeout: 2 * buildTimeout }, () => {
   test("deploys the previous image with the current settings, without a build, a job or a lost request", async (context) => {

@@ -2,13 +2,13 @@
 import { cpSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { readDocPage, root } from "../support/docs/doc-pages.js";
-import { createTempDir, removeTempDir } from "../support/harness/temp-dir.js";
-import { startLoad } from "../traffic/harness/start-load.js";
-import { previousRelease } from "../traffic/support/releases.js";
-import { parseKeptReleases, Site, siteAddress, siteDirectory } from "./production/site.js";
-import { buildTimeout, docker, gossipdImage, run } from "./support/engine.js";
-import { ensureImage } from "./support/setup.js";
+import { readDocPage, root } from "../support/docs/doc-pages.ts";
+import { createTempDir, removeTempDir } from "../support/harness/temp-dir.ts";
+import { startLoad } from "../traffic/harness/start-load.ts";
+import { previousRelease } from "../traffic/support/releases.ts";
+import { parseKeptReleases, Site, siteAddress, siteDirectory } from "./production/site.ts";
+import { buildTimeout, docker, gossipdImage, run } from "./support/engine.ts";
+import { ensureImage } from "./support/setup.ts";
 
 /** Stands for the user's image "gossipd", which an upgrade replaces. */
 const installedImage = "gossipd-installed";

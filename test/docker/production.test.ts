@@ -1,12 +1,12 @@
 // Runs a copy of docker/site as the production checklist says, and deploys with its script.
 import { statSync } from "node:fs";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { signalGroup } from "../../src/system/processes/process-group.js";
-import { defaultWaitTimeout, timeUntil } from "../support/harness/waiting.js";
-import { startLoad } from "../traffic/harness/start-load.js";
-import { findUndoTarget, Site, siteAddress, siteDirectory } from "./production/site.js";
-import { SiteTraffic } from "./production/traffic.js";
-import { buildTimeout, docker, run } from "./support/engine.js";
+import { signalGroup } from "../../src/system/processes/process-group.ts";
+import { defaultWaitTimeout, timeUntil } from "../support/harness/waiting.ts";
+import { startLoad } from "../traffic/harness/start-load.ts";
+import { findUndoTarget, Site, siteAddress, siteDirectory } from "./production/site.ts";
+import { SiteTraffic } from "./production/traffic.ts";
+import { buildTimeout, docker, run } from "./support/engine.ts";
 
 const options = { timeout: 2 * buildTimeout };
 

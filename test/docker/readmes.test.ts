@@ -1,8 +1,8 @@
 // Runs the commands of the examples' READMEs without a pause between them, as when they are pasted.
 import { expect, onTestFinished, test } from "vitest";
-import { AutoscaleStack } from "./autoscale/stack.js";
-import { buildTimeout } from "./support/engine.js";
-import { ComposeProject } from "./support/project.js";
+import { AutoscaleStack } from "./autoscale/stack.ts";
+import { buildTimeout } from "./support/engine.ts";
+import { ComposeProject } from "./support/project.ts";
 
 const options = { timeout: buildTimeout };
 

@@ -1,15 +1,15 @@
 // Follows "Resource limits" in the containers guide, with a pre-fork server behind the tutorial's balancer.
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { readCodeBlocks } from "../support/docs/doc-pages.js";
-import { readReservedMebibytes } from "../support/docs/reserved-memory.js";
-import { defaultWaitTimeout, timeUntil } from "../support/harness/waiting.js";
-import { startLoad } from "../traffic/harness/start-load.js";
-import { buildImage } from "./image/hosts.js";
-import { TestContainer } from "./run/container.js";
-import { docker, gossipdImage } from "./support/engine.js";
-import { requireCpuController, requireMemoryController } from "./support/resource-limits.js";
-import { buildBalancerImage, readDockerfile } from "./tutorial/images.js";
+import { readCodeBlocks } from "../support/docs/doc-pages.ts";
+import { readReservedMebibytes } from "../support/docs/reserved-memory.ts";
+import { defaultWaitTimeout, timeUntil } from "../support/harness/waiting.ts";
+import { startLoad } from "../traffic/harness/start-load.ts";
+import { buildImage } from "./image/hosts.ts";
+import { TestContainer } from "./run/container.ts";
+import { docker, gossipdImage } from "./support/engine.ts";
+import { requireCpuController, requireMemoryController } from "./support/resource-limits.ts";
+import { buildBalancerImage, readDockerfile } from "./tutorial/images.ts";
 
 const buildContext = fileURLToPath(new URL("resource-limits", import.meta.url));
 const network = "gossipd-test-limits";

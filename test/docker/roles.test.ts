@@ -1,10 +1,10 @@
 import { connect } from "node:net";
 import { afterAll, afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
-import { timeUntil } from "../support/harness/waiting.js";
-import { Database, databaseNodes } from "./roles/database.js";
-import { UploadGenerator, type UploadReport } from "./roles/uploads.js";
-import { ComposeProject } from "./support/project.js";
-import { recordResult } from "./support/results.js";
+import { timeUntil } from "../support/harness/waiting.ts";
+import { Database, databaseNodes } from "./roles/database.ts";
+import { UploadGenerator, type UploadReport } from "./roles/uploads.ts";
+import { ComposeProject } from "./support/project.ts";
+import { recordResult } from "./support/results.ts";
 
 const project = new ComposeProject({ stack: "roles" });
 const database = new Database(project);

@@ -2,12 +2,12 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { timeUntil } from "../support/harness/waiting.js";
-import { LoadGenerator } from "../traffic/support/load-client.js";
-import { type ContainerOptions, TestContainer } from "./run/container.js";
-import { docker, gossipdImage } from "./support/engine.js";
-import { expectRecovered } from "./support/losses.js";
-import { recordResult } from "./support/results.js";
+import { timeUntil } from "../support/harness/waiting.ts";
+import { LoadGenerator } from "../traffic/support/load-client.ts";
+import { type ContainerOptions, TestContainer } from "./run/container.ts";
+import { docker, gossipdImage } from "./support/engine.ts";
+import { expectRecovered } from "./support/losses.ts";
+import { recordResult } from "./support/results.ts";
 
 const directory = fileURLToPath(new URL("run/", import.meta.url));
 const network = "gossipd-test-run";

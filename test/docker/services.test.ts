@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
-import { startLoad } from "../traffic/harness/start-load.js";
-import { requestHost, waitForResponse } from "../traffic/support/request-host.js";
-import { ComposeProject } from "./support/project.js";
+import { startLoad } from "../traffic/harness/start-load.ts";
+import { requestHost, waitForResponse } from "../traffic/support/request-host.ts";
+import { ComposeProject } from "./support/project.ts";
 
 const project = new ComposeProject({ stack: "services" });
 

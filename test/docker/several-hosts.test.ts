@@ -1,22 +1,22 @@
 // Deploys a copy of docker/site to three hosts over SSH. The tests share the hosts, and each continues from the previous one.
 import { mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { signalGroup } from "../../src/system/processes/process-group.js";
-import { readCodeBlock, readShellBlock } from "../support/docs/doc-pages.js";
-import { createTempDir, removeTempDir } from "../support/harness/temp-dir.js";
-import { timeUntil } from "../support/harness/waiting.js";
-import { findProgram, missingNamespaces, missingPrograms } from "../support/system/programs.js";
-import { startLoad } from "../traffic/harness/start-load.js";
-import { readCommonName, writeCertificate } from "./production/certificate.js";
+import { signalGroup } from "../../src/system/processes/process-group.ts";
+import { readCodeBlock, readShellBlock } from "../support/docs/doc-pages.ts";
+import { createTempDir, removeTempDir } from "../support/harness/temp-dir.ts";
+import { timeUntil } from "../support/harness/waiting.ts";
+import { findProgram, missingNamespaces, missingPrograms } from "../support/system/programs.ts";
+import { startLoad } from "../traffic/harness/start-load.ts";
+import { readCommonName, writeCertificate } from "./production/certificate.ts";
 import {
   checklist,
   findUndoTarget,
   hostsGuide,
   parseKeptReleases,
   Site,
-} from "./production/site.js";
-import { SshHosts } from "./several-hosts/ssh-hosts.js";
-import { buildTimeout, run } from "./support/engine.js";
+} from "./production/site.ts";
+import { SshHosts } from "./several-hosts/ssh-hosts.ts";
+import { buildTimeout, run } from "./support/engine.ts";
 
 const canRun =
   missingPrograms("dockerd", "slirp4netns", "ssh", "sshd").length === 0 &&

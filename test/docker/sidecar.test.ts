@@ -1,8 +1,8 @@
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
-import { startLoad } from "../traffic/harness/start-load.js";
-import { waitForResponse } from "../traffic/support/request-host.js";
-import { ComposeProject } from "./support/project.js";
-import { ensureImage } from "./support/setup.js";
+import { startLoad } from "../traffic/harness/start-load.ts";
+import { waitForResponse } from "../traffic/support/request-host.ts";
+import { ComposeProject } from "./support/project.ts";
+import { ensureImage } from "./support/setup.ts";
 
 const project = new ComposeProject({ stack: "sidecar" });
 

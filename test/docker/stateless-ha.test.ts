@@ -1,11 +1,11 @@
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { eventually, timeUntil } from "../support/harness/waiting.js";
-import { LoadGenerator } from "../traffic/support/load-client.js";
-import type { LoadReport } from "../traffic/support/load-recorder.js";
-import { docker } from "./support/engine.js";
-import { expectRecovered } from "./support/losses.js";
-import { ComposeProject } from "./support/project.js";
-import { countRequests, recordResult } from "./support/results.js";
+import { eventually, timeUntil } from "../support/harness/waiting.ts";
+import { LoadGenerator } from "../traffic/support/load-client.ts";
+import type { LoadReport } from "../traffic/support/load-recorder.ts";
+import { docker } from "./support/engine.ts";
+import { expectRecovered } from "./support/losses.ts";
+import { ComposeProject } from "./support/project.ts";
+import { countRequests, recordResult } from "./support/results.ts";
 
 const webs = ["nginx1", "nginx2", "nginx3"];
 const balancers = ["balancer1", "balancer2"];

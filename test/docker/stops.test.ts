@@ -1,14 +1,14 @@
 // Stops containers that have the README's recipe and no stop setting, behind the tutorial's balancer.
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
-import { timeUntil } from "../support/harness/waiting.js";
-import { startLoad } from "../traffic/harness/start-load.js";
-import { buildImage } from "./image/hosts.js";
-import { TestContainer } from "./run/container.js";
-import { buildTimeout, docker } from "./support/engine.js";
-import { requireMemoryController } from "./support/resource-limits.js";
-import { ensureImage } from "./support/setup.js";
-import { buildBalancerImage, readDockerfile } from "./tutorial/images.js";
+import { timeUntil } from "../support/harness/waiting.ts";
+import { startLoad } from "../traffic/harness/start-load.ts";
+import { buildImage } from "./image/hosts.ts";
+import { TestContainer } from "./run/container.ts";
+import { buildTimeout, docker } from "./support/engine.ts";
+import { requireMemoryController } from "./support/resource-limits.ts";
+import { ensureImage } from "./support/setup.ts";
+import { buildBalancerImage, readDockerfile } from "./tutorial/images.ts";
 
 const buildContext = fileURLToPath(new URL(".", import.meta.url));
 const network = "gossipd-test-stops";

@@ -1,13 +1,13 @@
 // Runs the README's web image behind the tutorial's balancer image, under Compose.
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
-import { readShellBlock } from "../support/docs/doc-pages.js";
-import { eventually, timeUntil } from "../support/harness/waiting.js";
-import { startLoad } from "../traffic/harness/start-load.js";
-import { diagnose, formatFinding } from "./support/doctor.js";
-import { docker } from "./support/engine.js";
-import { ComposeProject } from "./support/project.js";
-import { buildBalancerImage, buildWebImage } from "./tutorial/images.js";
+import { readShellBlock } from "../support/docs/doc-pages.ts";
+import { eventually, timeUntil } from "../support/harness/waiting.ts";
+import { startLoad } from "../traffic/harness/start-load.ts";
+import { diagnose, formatFinding } from "./support/doctor.ts";
+import { docker } from "./support/engine.ts";
+import { ComposeProject } from "./support/project.ts";
+import { buildBalancerImage, buildWebImage } from "./tutorial/images.ts";
 
 const directory = fileURLToPath(new URL("tutorial", import.meta.url));
 const webImage = "gossipd-test-tutorial-web";

@@ -3,11 +3,11 @@ import { once } from "node:events";
 import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { docPages, readCodeBlocks, root } from "../support/docs/doc-pages.js";
-import { type DocScript, readDocScript } from "../support/docs/doc-script.js";
-import { gossipdBin } from "../support/harness/agent-process.js";
-import { createTempDir, removeTempDir } from "../support/harness/temp-dir.js";
-import { missingNamespaces, missingPrograms } from "../support/system/programs.js";
+import { docPages, readCodeBlocks, root } from "../support/docs/doc-pages.ts";
+import { type DocScript, readDocScript } from "../support/docs/doc-script.ts";
+import { gossipdBin } from "../support/harness/agent-process.ts";
+import { createTempDir, removeTempDir } from "../support/harness/temp-dir.ts";
+import { missingNamespaces, missingPrograms } from "../support/system/programs.ts";
 
 interface ProcessResult {
   readonly code: number | null;

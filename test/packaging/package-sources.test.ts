@@ -2,9 +2,9 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { packageRoot } from "../support/harness/agent-process.js";
-import { missingPrograms } from "../support/system/programs.js";
-import { Root } from "./root.js";
+import { packageRoot } from "../support/harness/agent-process.ts";
+import { missingPrograms } from "../support/system/programs.ts";
+import { Root } from "./root.ts";
 
 /** Runs the script on an archive that lists one version of dash. */
 function downloadSources(root: Root, version: string): { status: number | null; stderr: string } {

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { onTestFailed, onTestFinished } from "vitest";
-import { findProgram } from "../support/system/programs.js";
+import { findProgram } from "../support/system/programs.ts";
 
 export const gossipd = "/usr/local/bin/gossipd";
 export const home = "/usr/local/lib/gossipd";

@@ -2,8 +2,8 @@ import { execFileSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { missingPrograms } from "../support/system/programs.js";
-import { tempDir } from "../support/temp-dir.js";
+import { missingPrograms } from "../support/system/programs.ts";
+import { tempDir } from "../support/temp-dir.ts";
 
 const unit = readFileSync(new URL("../../docker/systemd/gossipd.service", import.meta.url), "utf8");
 

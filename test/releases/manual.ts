@@ -2,8 +2,8 @@
 // library's reference and the handlers' JSON example from the code, so they describe the build.
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { listFieldPaths } from "./live/field-paths.js";
-import { type Fact, listFacts } from "./snapshot.js";
+import { listFieldPaths } from "./live/field-paths.ts";
+import { type Fact, listFacts } from "./snapshot.ts";
 
 export const pathsSubject = "Paths that the manual passes to gossipd path";
 

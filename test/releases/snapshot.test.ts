@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { findBrokenFacts, formatSnapshot, listFacts, parseSnapshot } from "./snapshot.js";
+import { findBrokenFacts, formatSnapshot, listFacts, parseSnapshot } from "./snapshot.ts";
 
 test("a snapshot reports every entry that was removed, and none that was added", () => {
   const flags = Array.from({ length: 30 }, (_, index) => `-flag${index}=VALUE`);

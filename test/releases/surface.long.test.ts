@@ -1,11 +1,11 @@
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { beforeAll, expect, test } from "vitest";
-import { hasFullLoopbackRange, requireLoopbackRange } from "../support/harness/loopback.js";
-import { withAgent } from "./live/agent.js";
-import { observeSurface } from "./live/observe.js";
-import { listManualFacts, pathsSubject } from "./manual.js";
-import { type Fact, findBrokenFacts, readSnapshot } from "./snapshot.js";
+import { hasFullLoopbackRange, requireLoopbackRange } from "../support/harness/loopback.ts";
+import { withAgent } from "./live/agent.ts";
+import { observeSurface } from "./live/observe.ts";
+import { listManualFacts, pathsSubject } from "./manual.ts";
+import { type Fact, findBrokenFacts, readSnapshot } from "./snapshot.ts";
 
 const root = resolve(import.meta.dirname, "../..");
 

@@ -1,4 +1,4 @@
-import type { LogFields, StructuredLogger } from "../../src/base/log.js";
+import type { LogFields, StructuredLogger } from "../../src/base/log.ts";
 
 export interface LogLine {
   readonly level: keyof StructuredLogger;

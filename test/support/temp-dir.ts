@@ -1,7 +1,7 @@
 import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { onTestFinished } from "vitest";
-import { createTempDir, removeTempDir } from "./harness/temp-dir.js";
+import { createTempDir, removeTempDir } from "./harness/temp-dir.ts";
 
 /** Creates a temporary directory with the given files. It is removed when the test finishes. */
 export function tempDir(files: Readonly<Record<string, string>> = {}): string {

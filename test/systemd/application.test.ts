@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { Cluster } from "./cluster.js";
-import type { Machine } from "./machine.js";
+import { Cluster } from "./cluster.ts";
+import type { Machine } from "./machine.ts";
 
 /** Like sd_watchdog_enabled(3), the application ignores a watchdog that is meant for another PID. */
 const application = `#!/usr/lib/gossipd/node

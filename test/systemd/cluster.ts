@@ -1,9 +1,9 @@
 import { once } from "node:events";
 import { onTestFinished } from "vitest";
-import { Agent } from "../support/agent/agents.js";
-import { eventually } from "../support/harness/waiting.js";
-import { createOrigin } from "../support/lb/origin.js";
-import { Machine, machineIp } from "./machine.js";
+import { Agent } from "../support/agent/agents.ts";
+import { eventually } from "../support/harness/waiting.ts";
+import { createOrigin } from "../support/lb/origin.ts";
+import { Machine, machineIp } from "./machine.ts";
 
 /** A machine that is configured as in the guide, and the seeds that its configuration names. */
 export class Cluster {

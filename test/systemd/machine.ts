@@ -1,10 +1,10 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
-import { readDocPage, root } from "../support/docs/doc-pages.js";
-import { readChildPids } from "../support/harness/child-pids.js";
-import { ManagedProcess } from "../support/harness/managed-process.js";
-import { eventually } from "../support/harness/waiting.js";
+import { readDocPage, root } from "../support/docs/doc-pages.ts";
+import { readChildPids } from "../support/harness/child-pids.ts";
+import { ManagedProcess } from "../support/harness/managed-process.ts";
+import { eventually } from "../support/harness/waiting.ts";
 
 export const machineIp = "192.0.2.21";
 

@@ -1,6 +1,6 @@
 import { spawnSync } from "node:child_process";
 import { expect, test } from "vitest";
-import { Machine } from "./machine.js";
+import { Machine } from "./machine.ts";
 
 const { GOSSIPD_DEB: deb = "" } = process.env;
 

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { readHereDocument } from "../support/docs/doc-pages.js";
-import { Cluster } from "./cluster.js";
-import type { Machine } from "./machine.js";
+import { readHereDocument } from "../support/docs/doc-pages.ts";
+import { Cluster } from "./cluster.ts";
+import type { Machine } from "./machine.ts";
 
 /** Waits until exactly these members respond through the proxy. */
 async function waitForServers(machine: Machine, port: number, names: string): Promise<void> {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { Cluster } from "./cluster.js";
+import { Cluster } from "./cluster.ts";
 
 test("start and reload wait for the agent, and fail on an invalid configuration", async () => {
   const { machine } = await Cluster.create();

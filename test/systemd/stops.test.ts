@@ -1,6 +1,6 @@
 // Stops a unit that has the guide's drop-in and no stop setting.
 import { expect, test } from "vitest";
-import { Cluster } from "./cluster.js";
+import { Cluster } from "./cluster.ts";
 
 /**
  * On SIGTERM, the primary stops its worker, and then cleans up until /run/done exists. A signal would

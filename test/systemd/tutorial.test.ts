@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { readHereDocument } from "../support/docs/doc-pages.js";
-import { Cluster } from "./cluster.js";
+import { readHereDocument } from "../support/docs/doc-pages.ts";
+import { Cluster } from "./cluster.ts";
 
 /** Boots a machine with the files from the tutorial's earlier steps, and configures its agent. */
 async function createTutorialCluster(): Promise<Cluster> {

@@ -4,11 +4,11 @@ import { parseAllDocuments } from "yaml";
 import {
   isUnknownEnvVariable,
   readEnvironmentLayer,
-} from "../../src/agent/config/environment-layer.js";
-import { parseArguments } from "../../src/cli/argv.js";
-import { commandRegistry } from "../../src/cli/registry.js";
-import { readCodeBlocks } from "../support/docs/doc-pages.js";
-import { readReservedMebibytes } from "../support/docs/reserved-memory.js";
+} from "../../src/agent/config/environment-layer.ts";
+import { parseArguments } from "../../src/cli/argv.ts";
+import { commandRegistry } from "../../src/cli/registry.ts";
+import { readCodeBlocks } from "../support/docs/doc-pages.ts";
+import { readReservedMebibytes } from "../support/docs/reserved-memory.ts";
 
 const docker = new URL("../../docker/", import.meta.url);
 

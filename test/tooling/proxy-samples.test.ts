@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { packageRoot } from "../support/harness/agent-process.js";
+import { packageRoot } from "../support/harness/agent-process.ts";
 
 /** The shipped files that contain a main configuration of HAProxy or nginx, without their comments. */
 const samples = ["demo", "docker", "handlers"]

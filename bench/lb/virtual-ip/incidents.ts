@@ -1,8 +1,8 @@
 import { execFileSync } from "node:child_process";
-import type { Millis } from "../../../src/base/units.js";
-import { pause, pollUntil } from "../../../test/support/harness/waiting.js";
-import type { BalancerHost, BalancerPair } from "../../../test/traffic/support/balancer-pair.js";
-import { LoadGenerator } from "../../../test/traffic/support/load-client.js";
+import type { Millis } from "../../../src/base/units.ts";
+import { pause, pollUntil } from "../../../test/support/harness/waiting.ts";
+import type { BalancerHost, BalancerPair } from "../../../test/traffic/support/balancer-pair.ts";
+import { LoadGenerator } from "../../../test/traffic/support/load-client.ts";
 
 interface Site {
   readonly pair: BalancerPair;

@@ -1,16 +1,16 @@
 import { parseArgs } from "node:util";
-import type { Millis } from "../../../src/base/units.js";
-import { exitOnSignals, ManagedProcess } from "../../../test/support/harness/managed-process.js";
-import { pause } from "../../../test/support/harness/waiting.js";
-import { BalancerPair } from "../../../test/traffic/support/balancer-pair.js";
-import type { Network } from "../../../test/traffic/support/network.js";
-import { withNetwork } from "../../failover/network.js";
-import { readVersion } from "../../peers/kinds.js";
-import { parseInteger } from "../../peers/options.js";
-import { SampleTable } from "../../site/sample-table.js";
-import { select } from "../select.js";
-import { type Incident, incidents, maxconn } from "./incidents.js";
-import { type Setup, setups } from "./setups.js";
+import type { Millis } from "../../../src/base/units.ts";
+import { exitOnSignals, ManagedProcess } from "../../../test/support/harness/managed-process.ts";
+import { pause } from "../../../test/support/harness/waiting.ts";
+import { BalancerPair } from "../../../test/traffic/support/balancer-pair.ts";
+import type { Network } from "../../../test/traffic/support/network.ts";
+import { withNetwork } from "../../failover/network.ts";
+import { readVersion } from "../../peers/kinds.ts";
+import { parseInteger } from "../../peers/options.ts";
+import { SampleTable } from "../../site/sample-table.ts";
+import { select } from "../select.ts";
+import { type Incident, incidents, maxconn } from "./incidents.ts";
+import { type Setup, setups } from "./setups.ts";
 
 export const virtualIpUsage = `  virtual-ip [--rounds 3] [--only ${Object.keys(incidents).join(",")}]
       Count the moves of a virtual IP in a traffic peak and a pause, and time its failover, with

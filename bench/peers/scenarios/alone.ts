@@ -1,10 +1,10 @@
-import { freshNet } from "../../../test/support/harness/loopback.js";
-import { ManagedProcess } from "../../../test/support/harness/managed-process.js";
-import { pause } from "../../../test/support/harness/waiting.js";
-import { BenchAgent } from "../bench-agent.js";
-import { type Candidate, kinds } from "../kinds.js";
-import { readCpuMillis, readMemory } from "../proc.js";
-import type { SingleAgentScenario } from "../scenario.js";
+import { freshNet } from "../../../test/support/harness/loopback.ts";
+import { ManagedProcess } from "../../../test/support/harness/managed-process.ts";
+import { pause } from "../../../test/support/harness/waiting.ts";
+import { BenchAgent } from "../bench-agent.ts";
+import { type Candidate, kinds } from "../kinds.ts";
+import { readCpuMillis, readMemory } from "../proc.ts";
+import type { SingleAgentScenario } from "../scenario.ts";
 
 const settleMillis = 4_000;
 const windowMillis = 8_000;

@@ -1,7 +1,7 @@
-import { pause } from "../../../test/support/harness/waiting.js";
-import type { BenchCluster } from "../bench-cluster.js";
-import type { ClusterScenario } from "../scenario.js";
-import { watchEvents } from "./event-watch.js";
+import { pause } from "../../../test/support/harness/waiting.ts";
+import type { BenchCluster } from "../bench-cluster.ts";
+import type { ClusterScenario } from "../scenario.ts";
+import { watchEvents } from "./event-watch.ts";
 
 /** Events per second. */
 const rates = [50, 100, 200, 400, 800];

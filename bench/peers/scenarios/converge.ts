@@ -1,6 +1,6 @@
-import { pollUntil } from "../../../test/support/harness/waiting.js";
-import type { BenchCluster } from "../bench-cluster.js";
-import type { Sample } from "../metrics.js";
+import { pollUntil } from "../../../test/support/harness/waiting.ts";
+import type { BenchCluster } from "../bench-cluster.ts";
+import type { Sample } from "../metrics.ts";
 
 /** An agent that has not converged by then depends on a random push/pull to catch up. */
 export const convergenceTimeout = 45_000;

@@ -1,6 +1,6 @@
-import { pause, pollUntil } from "../../../test/support/harness/waiting.js";
-import type { BenchCluster } from "../bench-cluster.js";
-import type { ChangeKind } from "../member-watcher.js";
+import { pause, pollUntil } from "../../../test/support/harness/waiting.ts";
+import type { BenchCluster } from "../bench-cluster.ts";
+import type { ChangeKind } from "../member-watcher.ts";
 
 /** How the rest of the cluster observed a departure. */
 export interface Departure {

@@ -1,4 +1,4 @@
-import type { BenchCluster } from "../bench-cluster.js";
+import type { BenchCluster } from "../bench-cluster.ts";
 
 /** Called with the receiving agent, the numeric suffix of the event name, and the arrival time. */
 export type EventSink = (viewer: string, number: number, at: number) => void;

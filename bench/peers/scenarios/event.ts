@@ -1,7 +1,7 @@
-import { pause, pollUntil } from "../../../test/support/harness/waiting.js";
-import { median } from "../../statistics.js";
-import type { ClusterScenario } from "../scenario.js";
-import { watchEvents } from "./event-watch.js";
+import { pause, pollUntil } from "../../../test/support/harness/waiting.ts";
+import { median } from "../../statistics.ts";
+import type { ClusterScenario } from "../scenario.ts";
+import { watchEvents } from "./event-watch.ts";
 
 const eventCount = 10;
 

@@ -4,11 +4,11 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { freshNet } from "../../../test/support/harness/loopback.js";
-import { pause, withDeadline } from "../../../test/support/harness/waiting.js";
-import { BenchAgent } from "../bench-agent.js";
-import { kinds } from "../kinds.js";
-import type { SingleAgentScenario } from "../scenario.js";
+import { freshNet } from "../../../test/support/harness/loopback.ts";
+import { pause, withDeadline } from "../../../test/support/harness/waiting.ts";
+import { BenchAgent } from "../bench-agent.ts";
+import { kinds } from "../kinds.ts";
+import type { SingleAgentScenario } from "../scenario.ts";
 
 const eventsPerRound = 20;
 

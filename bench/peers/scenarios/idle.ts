@@ -1,11 +1,11 @@
-import { eventually, pause } from "../../../test/support/harness/waiting.js";
-import { median } from "../../statistics.js";
-import type { BenchCluster } from "../bench-cluster.js";
-import type { Traffic } from "../metric-dump.js";
-import { addTraffic, intervalMillis, noTraffic, parseTraffic } from "../metric-dump.js";
-import type { Sample } from "../metrics.js";
-import { readCpuMillis, readMemory } from "../proc.js";
-import type { ClusterScenario } from "../scenario.js";
+import { eventually, pause } from "../../../test/support/harness/waiting.ts";
+import { median } from "../../statistics.ts";
+import type { BenchCluster } from "../bench-cluster.ts";
+import type { Traffic } from "../metric-dump.ts";
+import { addTraffic, intervalMillis, noTraffic, parseTraffic } from "../metric-dump.ts";
+import type { Sample } from "../metrics.ts";
+import { readCpuMillis, readMemory } from "../proc.ts";
+import type { ClusterScenario } from "../scenario.ts";
 
 /**
  * Each agent starts anti-entropy within this time, or one interval later. From then on it starts

@@ -1,5 +1,5 @@
-import type { ClusterScenario } from "../scenario.js";
-import { measureDeparture } from "./departure.js";
+import type { ClusterScenario } from "../scenario.ts";
+import { measureDeparture } from "./departure.ts";
 
 const kills = 2;
 

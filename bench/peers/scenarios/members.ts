@@ -1,14 +1,14 @@
-import type { AgentKind } from "../../../test/support/harness/agent-process.js";
-import { freshNet } from "../../../test/support/harness/loopback.js";
-import { eventually, pause } from "../../../test/support/harness/waiting.js";
-import { median } from "../../statistics.js";
-import { BenchAgent } from "../bench-agent.js";
-import { FakeMembers } from "../fake-members.js";
-import { kinds } from "../kinds.js";
-import { MembersProbe } from "../members-probe.js";
-import type { Sample } from "../metrics.js";
-import { readCpuMillis, readMemory } from "../proc.js";
-import type { SingleAgentScenario } from "../scenario.js";
+import type { AgentKind } from "../../../test/support/harness/agent-process.ts";
+import { freshNet } from "../../../test/support/harness/loopback.ts";
+import { eventually, pause } from "../../../test/support/harness/waiting.ts";
+import { median } from "../../statistics.ts";
+import { BenchAgent } from "../bench-agent.ts";
+import { FakeMembers } from "../fake-members.ts";
+import { kinds } from "../kinds.ts";
+import { MembersProbe } from "../members-probe.ts";
+import type { Sample } from "../metrics.ts";
+import { readCpuMillis, readMemory } from "../proc.ts";
+import type { SingleAgentScenario } from "../scenario.ts";
 
 const sizes = [1_000, 5_000];
 

@@ -1,11 +1,11 @@
-import { type Millis, minutes, seconds } from "../../../src/base/units.js";
-import type { AgentKind } from "../../../test/support/harness/agent-process.js";
-import { freshNet } from "../../../test/support/harness/loopback.js";
-import { eventually } from "../../../test/support/harness/waiting.js";
-import { BenchAgent } from "../bench-agent.js";
-import { FakeMembers } from "../fake-members.js";
-import { kinds } from "../kinds.js";
-import type { SingleAgentScenario } from "../scenario.js";
+import { type Millis, minutes, seconds } from "../../../src/base/units.ts";
+import type { AgentKind } from "../../../test/support/harness/agent-process.ts";
+import { freshNet } from "../../../test/support/harness/loopback.ts";
+import { eventually } from "../../../test/support/harness/waiting.ts";
+import { BenchAgent } from "../bench-agent.ts";
+import { FakeMembers } from "../fake-members.ts";
+import { kinds } from "../kinds.ts";
+import type { SingleAgentScenario } from "../scenario.ts";
 
 const sizes = [10, 300, 1_000];
 

@@ -1,6 +1,6 @@
-import type { RemoteQuery } from "../../../src/rpc/client.js";
-import { pause, pollUntil } from "../../../test/support/harness/waiting.js";
-import type { ClusterScenario } from "../scenario.js";
+import type { RemoteQuery } from "../../../src/rpc/client.ts";
+import { pause, pollUntil } from "../../../test/support/harness/waiting.ts";
+import type { ClusterScenario } from "../scenario.ts";
 
 const queries = 6;
 const timeoutMillis = 4_000;

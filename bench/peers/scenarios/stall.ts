@@ -1,5 +1,5 @@
-import { pause } from "../../../test/support/harness/waiting.js";
-import type { ClusterScenario } from "../scenario.js";
+import { pause } from "../../../test/support/harness/waiting.ts";
+import type { ClusterScenario } from "../scenario.ts";
 
 const suspendedCount = 5;
 const stopMillis = 8_000;

@@ -1,12 +1,12 @@
 import { spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { connect } from "node:net";
-import { type AgentKind, rpcPort } from "../../../test/support/harness/agent-process.js";
-import { freshNet } from "../../../test/support/harness/loopback.js";
-import { eventually } from "../../../test/support/harness/waiting.js";
-import { BenchAgent } from "../bench-agent.js";
-import { kinds, resolveCommand } from "../kinds.js";
-import type { SingleAgentScenario } from "../scenario.js";
+import { type AgentKind, rpcPort } from "../../../test/support/harness/agent-process.ts";
+import { freshNet } from "../../../test/support/harness/loopback.ts";
+import { eventually } from "../../../test/support/harness/waiting.ts";
+import { BenchAgent } from "../bench-agent.ts";
+import { kinds, resolveCommand } from "../kinds.ts";
+import type { SingleAgentScenario } from "../scenario.ts";
 
 const runsPerRound = 8;
 

@@ -1,26 +1,26 @@
-import { isSameAddress } from "../../base/cluster/address.js";
-import type { Member } from "../../base/cluster/member.js";
-import { OperatorError } from "../../base/errors.js";
-import { getProgramName } from "../../base/text/shell-words.js";
-import type { Millis } from "../../base/units.js";
-import type { EventHub } from "../../handlers/dispatch/event-hub.js";
-import type { ConfiguredScript } from "../../handlers/dispatch/handler-spec.js";
-import type { HandlerDeps } from "../../handlers/dispatch/script-runner.js";
-import type { HandlerJournal } from "../../handlers/journal/handler-journal.js";
+import { isSameAddress } from "../../base/cluster/address.ts";
+import type { Member } from "../../base/cluster/member.ts";
+import { OperatorError } from "../../base/errors.ts";
+import { getProgramName } from "../../base/text/shell-words.ts";
+import type { Millis } from "../../base/units.ts";
+import type { EventHub } from "../../handlers/dispatch/event-hub.ts";
+import type { ConfiguredScript } from "../../handlers/dispatch/handler-spec.ts";
+import type { HandlerDeps } from "../../handlers/dispatch/script-runner.ts";
+import type { HandlerJournal } from "../../handlers/journal/handler-journal.ts";
 import {
   isDepartureEvent,
   type RunRecord,
   rebuildEventForRerun,
   toHandlerRun,
-} from "../../handlers/journal/run-record.js";
-import { maxMemberNamesPerEvent } from "../../observe/agent-event.js";
-import { formatIsoTime } from "../../observe/event-history.js";
-import type { HandlerRerunResult, HandlerStatus } from "../../observe/handler-run.js";
-import type { IntrospectionMethods } from "../../observe/introspection-methods.js";
-import type { SerfEvent } from "../../serf/events.js";
-import { raceTimeout } from "../../system/timers.js";
-import { monotonicNow } from "../net/sockets/driver.js";
-import type { IntrospectionRouter } from "../queries/introspection.js";
+} from "../../handlers/journal/run-record.ts";
+import { maxMemberNamesPerEvent } from "../../observe/agent-event.ts";
+import { formatIsoTime } from "../../observe/event-history.ts";
+import type { HandlerRerunResult, HandlerStatus } from "../../observe/handler-run.ts";
+import type { IntrospectionMethods } from "../../observe/introspection-methods.ts";
+import type { SerfEvent } from "../../serf/events.ts";
+import { raceTimeout } from "../../system/timers.ts";
+import { monotonicNow } from "../net/sockets/driver.ts";
+import type { IntrospectionRouter } from "../queries/introspection.ts";
 
 type HandlerTopicDeps = { readonly hub: EventHub } & Pick<HandlerDeps, "members">;
 type LogParams = IntrospectionMethods["handlers-log"]["ask"];

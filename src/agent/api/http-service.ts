@@ -1,16 +1,16 @@
-import { withErrorPrefixAsync } from "../../base/errors.js";
-import { lazyImport } from "../../base/lazy-import.js";
-import type { HttpServerDeps } from "../../http/host.js";
-import type { HttpServer } from "../../http/server.js";
-import type { AgentComponent } from "../component.js";
-import type { LbComponent } from "../components/lb-component.js";
-import type { ReloadableSettings } from "../config/reloadable-settings.js";
-import type { LogRouter } from "../log/log-router.js";
-import type { MetricSource } from "../metrics/prometheus/metric-family.js";
-import type { ListenAddresses } from "../net/sockets/addresses.js";
-import { monotonicNow } from "../net/sockets/driver.js";
-import type { AgentStartupConfig } from "../preflight/startup-config.js";
-import type { AgentStatusReporter } from "../status/self-status.js";
+import { withErrorPrefixAsync } from "../../base/errors.ts";
+import { lazyImport } from "../../base/lazy-import.ts";
+import type { HttpServerDeps } from "../../http/host.ts";
+import type { HttpServer } from "../../http/server.ts";
+import type { AgentComponent } from "../component.ts";
+import type { LbComponent } from "../components/lb-component.ts";
+import type { ReloadableSettings } from "../config/reloadable-settings.ts";
+import type { LogRouter } from "../log/log-router.ts";
+import type { MetricSource } from "../metrics/prometheus/metric-family.ts";
+import type { ListenAddresses } from "../net/sockets/addresses.ts";
+import { monotonicNow } from "../net/sockets/driver.ts";
+import type { AgentStartupConfig } from "../preflight/startup-config.ts";
+import type { AgentStatusReporter } from "../status/self-status.ts";
 
 /**
  * The HTTP service's dependencies. They include most of `MetricSource`, which is passed on to the
@@ -42,7 +42,7 @@ export function createHttpComponent(context: ServiceContext): AgentComponent {
 
   async function listen(): Promise<void> {
     if (plan.http.length === 0) return;
-    const { HttpServer } = await import("../../http/server.js");
+    const { HttpServer } = await import("../../http/server.ts");
     const host: HttpServerDeps = {
       log: logs.forComponent("agent.http"),
       token: liveSettings.settings.httpToken,
@@ -75,7 +75,7 @@ export function createHttpComponent(context: ServiceContext): AgentComponent {
   async function metrics(): ReturnType<HttpServerDeps["metrics"]> {
     if (scrape === undefined) {
       const { createPrometheusExporter } = await lazyImport(
-        () => import("../metrics/prometheus/exporter.js"),
+        () => import("../metrics/prometheus/exporter.ts"),
       );
       scrape ??= createPrometheusExporter({
         ...context,

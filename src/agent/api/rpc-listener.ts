@@ -3,17 +3,17 @@ import {
   ignoreOperatorError,
   OperatorError,
   withErrorPrefix,
-} from "../../base/errors.js";
-import type { StructuredLogger } from "../../base/log.js";
-import type { RpcServer } from "../../rpc/server.js";
-import type { AgentComponent } from "../component.js";
-import type { ReloadableSettings } from "../config/reloadable-settings.js";
-import { isRpcExposedWithoutAuth } from "../config/rpc-exposure.js";
+} from "../../base/errors.ts";
+import type { StructuredLogger } from "../../base/log.ts";
+import type { RpcServer } from "../../rpc/server.ts";
+import type { AgentComponent } from "../component.ts";
+import type { ReloadableSettings } from "../config/reloadable-settings.ts";
+import { isRpcExposedWithoutAuth } from "../config/rpc-exposure.ts";
 import {
   type ListenAddresses,
   splitHostAndRequiredPort,
   toLocalDialAddress,
-} from "../net/sockets/addresses.js";
+} from "../net/sockets/addresses.ts";
 
 export interface RpcListenerDeps {
   readonly log: StructuredLogger;

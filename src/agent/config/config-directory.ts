@@ -1,11 +1,11 @@
 import { readdirSync, realpathSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
-import type { WarningCallback } from "../../base/json/ignored-json.js";
-import { formatTruncatedList } from "../../base/text/format-text.js";
-import { getPathKind, trySyscall } from "../../system/paths.js";
-import { wrapSystemError } from "../../system/system-errors.js";
-import { getWorkingDirectory } from "../../system/working-directory.js";
-import type { PartialSettings, Settings } from "./settings.js";
+import type { WarningCallback } from "../../base/json/ignored-json.ts";
+import { formatTruncatedList } from "../../base/text/format-text.ts";
+import { getPathKind, trySyscall } from "../../system/paths.ts";
+import { wrapSystemError } from "../../system/system-errors.ts";
+import { getWorkingDirectory } from "../../system/working-directory.ts";
+import type { PartialSettings, Settings } from "./settings.ts";
 
 /** Matches the names of files that probably hold settings but are not loaded. */
 const otherFormatPattern = /\.(ya?ml|toml|hcl|ini|jso?n|json[5c]|json\.txt)$/i;

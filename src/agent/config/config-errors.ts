@@ -1,5 +1,5 @@
-import { asOperatorErrorOrRethrow, type OperatorError } from "../../base/errors.js";
-import type { ConfigSource } from "./merge.js";
+import { asOperatorErrorOrRethrow, type OperatorError } from "../../base/errors.ts";
+import type { ConfigSource } from "./merge.ts";
 
 /**
  * Callback for a configuration error. The handler used at startup throws the error, whereas the one

@@ -3,7 +3,7 @@ import {
   type SettingDefinition,
   type Settings,
   settingDefinitions,
-} from "./settings.js";
+} from "./settings.ts";
 
 /** The source of a configuration value. */
 export type ConfigSource =

@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { findPackageRoot } from "../../system/package-root.js";
+import { findPackageRoot } from "../../system/package-root.ts";
 
 /** Only the library's build defines this, because applications may bundle it. */
 declare const INLINED_VERSION: string | undefined;

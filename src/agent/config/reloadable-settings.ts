@@ -1,13 +1,13 @@
-import { asOperatorErrorOrRethrow, catchOperatorError, OperatorError } from "../../base/errors.js";
-import type { StructuredLogger } from "../../base/log.js";
-import type { EventHub } from "../../handlers/dispatch/event-hub.js";
-import { createScriptNamer, parseAnyHandlerSpec } from "../../handlers/dispatch/handler-spec.js";
-import { tagsEqual } from "../../serf/tags.js";
-import { parseLogLevel, pickMoreVerboseLevel } from "../log/log-levels.js";
-import type { LogRouter } from "../log/log-router.js";
-import type { AgentConfig } from "./config.js";
-import { type Settings, settingDefinitions, toRedactedConfigValue } from "./settings.js";
-import { checkTagsFileConflict } from "./tags-file-conflict.js";
+import { asOperatorErrorOrRethrow, catchOperatorError, OperatorError } from "../../base/errors.ts";
+import type { StructuredLogger } from "../../base/log.ts";
+import type { EventHub } from "../../handlers/dispatch/event-hub.ts";
+import { createScriptNamer, parseAnyHandlerSpec } from "../../handlers/dispatch/handler-spec.ts";
+import { tagsEqual } from "../../serf/tags.ts";
+import { parseLogLevel, pickMoreVerboseLevel } from "../log/log-levels.ts";
+import type { LogRouter } from "../log/log-router.ts";
+import type { AgentConfig } from "./config.ts";
+import { type Settings, settingDefinitions, toRedactedConfigValue } from "./settings.ts";
+import { checkTagsFileConflict } from "./tags-file-conflict.ts";
 
 /** The components that a configuration reload updates. */
 export interface ReloadableSettingsDeps {

@@ -1,6 +1,6 @@
-import { parseIp } from "../../base/cluster/address.js";
-import { isLoopbackIp } from "../../base/cluster/ip-ranges.js";
-import type { Settings } from "./settings.js";
+import { parseIp } from "../../base/cluster/address.ts";
+import { isLoopbackIp } from "../../base/cluster/ip-ranges.ts";
+import type { Settings } from "./settings.ts";
 
 /** Whether the RPC listener accepts unauthenticated connections from other hosts. */
 export function isRpcExposedWithoutAuth({

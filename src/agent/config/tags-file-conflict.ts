@@ -1,5 +1,5 @@
-import { OperatorError } from "../../base/errors.js";
-import type { Settings } from "./settings.js";
+import { OperatorError } from "../../base/errors.ts";
+import type { Settings } from "./settings.ts";
 
 /** Throws {@link OperatorError} if both tags and a tags file are configured. */
 export function checkTagsFileConflict({ tags, tagsFile }: Settings): void {

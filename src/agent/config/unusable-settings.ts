@@ -1,11 +1,11 @@
 import { statSync } from "node:fs";
 import { dirname } from "node:path";
-import { runIgnoringOperatorError } from "../../base/errors.js";
-import { quoteValue } from "../../base/input/input-mistakes.js";
-import { shellQuoteIfNeeded } from "../../base/text/shell-words.js";
-import { getPathKind, trySyscall } from "../../system/paths.js";
-import { defaultGossipPort, parseListenAddress, splitHostPort } from "../net/sockets/addresses.js";
-import type { Settings } from "./settings.js";
+import { runIgnoringOperatorError } from "../../base/errors.ts";
+import { quoteValue } from "../../base/input/input-mistakes.ts";
+import { shellQuoteIfNeeded } from "../../base/text/shell-words.ts";
+import { getPathKind, trySyscall } from "../../system/paths.ts";
+import { defaultGossipPort, parseListenAddress, splitHostPort } from "../net/sockets/addresses.ts";
+import type { Settings } from "./settings.ts";
 
 /** A TCP listener and the flag that configures it. */
 interface Listener {

@@ -8,12 +8,12 @@ import {
   statSync,
 } from "node:fs";
 import { copyFile, link, rename, rm } from "node:fs/promises";
-import { OperatorError } from "../../base/errors.js";
-import { getErrnoCode } from "../../base/system-errors.js";
-import type { Bytes } from "../../base/units.js";
-import { writeFileInPlace } from "../../system/files/write-in-place.js";
-import { withWriteSlot } from "../../system/files/write-slots.js";
-import { type OutputFile, openOutputFile, writeAllBytes } from "../../system/output/output-file.js";
+import { OperatorError } from "../../base/errors.ts";
+import { getErrnoCode } from "../../base/system-errors.ts";
+import type { Bytes } from "../../base/units.ts";
+import { writeFileInPlace } from "../../system/files/write-in-place.ts";
+import { withWriteSlot } from "../../system/files/write-slots.ts";
+import { type OutputFile, openOutputFile, writeAllBytes } from "../../system/output/output-file.ts";
 
 /**
  * The file system operations that the snapshot needs. They throw system errors. Tests substitute an

@@ -1,9 +1,9 @@
-import { OperatorError } from "../../base/errors.js";
-import type { Bytes } from "../../base/units.js";
-import { SnapshotReplayer } from "../../serf/snapshot/snapshot-replay.js";
-import { concatBytes } from "../../wire/bytes.js";
-import { maxPushPullMembers } from "../../wire/limits.js";
-import { decodeText } from "../../wire/text.js";
+import { OperatorError } from "../../base/errors.ts";
+import type { Bytes } from "../../base/units.ts";
+import { SnapshotReplayer } from "../../serf/snapshot/snapshot-replay.ts";
+import { concatBytes } from "../../wire/bytes.ts";
+import { maxPushPullMembers } from "../../wire/limits.ts";
+import { decodeText } from "../../wire/text.ts";
 
 /** What a snapshot file contains. */
 export interface SnapshotContent {

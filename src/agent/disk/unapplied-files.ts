@@ -1,16 +1,16 @@
 // The keyring and the tags are loaded at start-up, and afterwards change only through commands, which
 // also write their files. A reload therefore compares contents instead of applying them. Whatever the
 // agent has written itself is equal to what it uses.
-import { bytesEqual } from "../../base/cluster/address.js";
-import { catchOperatorError, OperatorError } from "../../base/errors.js";
-import { formatTruncatedList } from "../../base/text/format-text.js";
-import { getPathKind } from "../../system/paths.js";
-import type { Keyring } from "../../wire/keyring.js";
-import type { AgentConfig } from "../config/config.js";
-import { formatConfigSource } from "../config/merge.js";
-import type { Settings } from "../config/settings.js";
-import { readTagsFile } from "./agent-files.js";
-import { loadKeyring } from "./keyring-file.js";
+import { bytesEqual } from "../../base/cluster/address.ts";
+import { catchOperatorError, OperatorError } from "../../base/errors.ts";
+import { formatTruncatedList } from "../../base/text/format-text.ts";
+import { getPathKind } from "../../system/paths.ts";
+import type { Keyring } from "../../wire/keyring.ts";
+import type { AgentConfig } from "../config/config.ts";
+import { formatConfigSource } from "../config/merge.ts";
+import type { Settings } from "../config/settings.ts";
+import { readTagsFile } from "./agent-files.ts";
+import { loadKeyring } from "./keyring-file.ts";
 
 /** What the running agent uses. */
 export interface RunningState {

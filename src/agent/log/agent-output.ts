@@ -1,9 +1,9 @@
-import { getErrorMessage } from "../../base/errors.js";
-import type { LogFields } from "../../base/log.js";
-import type { LostLinesFormatter } from "../../system/output/log-file.js";
-import { setCrashReporter } from "../../system/output/process-exit.js";
-import type { LogLevel } from "./log-levels.js";
-import { LogRouter } from "./log-router.js";
+import { getErrorMessage } from "../../base/errors.ts";
+import type { LogFields } from "../../base/log.ts";
+import type { LostLinesFormatter } from "../../system/output/log-file.ts";
+import { setCrashReporter } from "../../system/output/process-exit.ts";
+import type { LogLevel } from "./log-levels.ts";
+import { LogRouter } from "./log-router.ts";
 
 /** The program name and output streams of the agent's process. */
 export interface AgentTerminal {
@@ -84,7 +84,7 @@ export function omitProgress(printer: AgentStatusPrinter): AgentStatusPrinter {
 export async function createJsonStatusPrinter(
   terminal: AgentTerminal,
 ): Promise<AgentStatusPrinter> {
-  const { createJsonLogFormatter } = await import("./json-format.js");
+  const { createJsonLogFormatter } = await import("./json-format.ts");
   const formatRecord = createJsonLogFormatter();
   const format = (level: LogLevel, message: string, fields: LogFields = {}): string =>
     formatRecord({ time: Date.now(), level, component: "agent", fields, message });

@@ -1,5 +1,5 @@
 import { pino } from "pino";
-import { escapeForLog, type LogRecordFormatter, writeLogRecord } from "./log-router.js";
+import { escapeForLog, type LogRecordFormatter, writeLogRecord } from "./log-router.ts";
 
 /**
  * Creates the formatter for `-log-format json`. Import this module lazily: pino loads

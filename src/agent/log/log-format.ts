@@ -1,4 +1,4 @@
-import { OperatorError } from "../../base/errors.js";
+import { OperatorError } from "../../base/errors.ts";
 
 export const logFormats = ["text", "json"] as const;
 

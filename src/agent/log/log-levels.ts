@@ -1,5 +1,5 @@
-import { OperatorError } from "../../base/errors.js";
-import type { StructuredLogger } from "../../base/log.js";
+import { OperatorError } from "../../base/errors.ts";
+import type { StructuredLogger } from "../../base/log.ts";
 
 export type LogLevel = keyof StructuredLogger;
 

@@ -1,14 +1,14 @@
-import { OperatorError } from "../../base/errors.js";
-import type { LogFields, StructuredLogger } from "../../base/log.js";
-import { controlCharacters } from "../../base/text/escape-controls.js";
-import { formatLocalTime } from "../../system/timers.js";
+import { OperatorError } from "../../base/errors.ts";
+import type { LogFields, StructuredLogger } from "../../base/log.ts";
+import { controlCharacters } from "../../base/text/escape-controls.ts";
+import { formatLocalTime } from "../../system/timers.ts";
 import {
   findLogLevel,
   formatLogLevel,
   getLogSeverity,
   type LogLevel,
   parseLogLevel,
-} from "./log-levels.js";
+} from "./log-levels.ts";
 
 /** Number of recent records, of any level, that are replayed to a new `monitor` client. */
 const historySize = 512;

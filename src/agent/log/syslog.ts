@@ -1,17 +1,17 @@
 import { spawn, spawnSync } from "node:child_process";
 import { statSync } from "node:fs";
 import { connect, type Socket } from "node:net";
-import { OperatorError, wrapOperatorError } from "../../base/errors.js";
-import { getErrnoCode } from "../../base/system-errors.js";
-import { type Millis, seconds } from "../../base/units.js";
-import { tryConnect } from "../../system/network/probe.js";
-import { NonBlockingWriter } from "../../system/output/non-blocking-writer.js";
+import { OperatorError, wrapOperatorError } from "../../base/errors.ts";
+import { getErrnoCode } from "../../base/system-errors.ts";
+import { type Millis, seconds } from "../../base/units.ts";
+import { tryConnect } from "../../system/network/probe.ts";
+import { NonBlockingWriter } from "../../system/output/non-blocking-writer.ts";
 import {
   formatSyslogPriority,
   type LogLevel,
   parseSyslogFacility,
   toSyslogPriority,
-} from "./log-levels.js";
+} from "./log-levels.ts";
 
 /** Well-known syslog socket paths. As in Go, the first usable one wins. */
 const socketPaths = ["/dev/log", "/var/run/syslog", "/var/run/log"];

@@ -1,6 +1,6 @@
-import { type Instant, seconds } from "../../base/units.js";
-import type { Serf } from "../../serf/serf.js";
-import type { Settings } from "../config/settings.js";
+import { type Instant, seconds } from "../../base/units.ts";
+import type { Serf } from "../../serf/serf.ts";
+import type { Settings } from "../config/settings.ts";
 
 /** Membership is considered stable after this long without a change (ten gossip rounds). */
 const quietPeriod = seconds(2);

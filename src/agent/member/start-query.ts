@@ -1,8 +1,8 @@
-import type { StructuredLogger } from "../../base/log.js";
-import type { RpcQueryRecord, Unsubscribe } from "../../rpc/api.js";
-import type { QueryParams } from "../../serf/queries/query-manager.js";
-import type { Serf } from "../../serf/serf.js";
-import type { SerfDriver } from "../net/sockets/driver.js";
+import type { StructuredLogger } from "../../base/log.ts";
+import type { RpcQueryRecord, Unsubscribe } from "../../rpc/api.ts";
+import type { QueryParams } from "../../serf/queries/query-manager.ts";
+import type { Serf } from "../../serf/serf.ts";
+import type { SerfDriver } from "../net/sockets/driver.ts";
 
 interface StartQueryDeps {
   readonly log: StructuredLogger;

@@ -1,8 +1,8 @@
-import type { Instant, Millis } from "../../base/units.js";
-import type { ProcessStalledEvent } from "../../observe/agent-event.js";
-import type { WallTime } from "../../observe/event-history.js";
-import type { EventLoopDelays } from "../../observe/member-info.js";
-import { monotonicNow } from "../net/sockets/driver.js";
+import type { Instant, Millis } from "../../base/units.ts";
+import type { ProcessStalledEvent } from "../../observe/agent-event.ts";
+import type { WallTime } from "../../observe/event-history.ts";
+import type { EventLoopDelays } from "../../observe/member-info.ts";
+import { monotonicNow } from "../net/sockets/driver.ts";
 
 /** Minimum interval between samples, unless a sample shows a stall. */
 const minSampleInterval: Millis = 200;

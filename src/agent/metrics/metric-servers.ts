@@ -1,17 +1,17 @@
 import { createSocket } from "node:dgram";
 import { connect } from "node:net";
-import { formatHostPort, formatIp, parseIp } from "../../base/cluster/address.js";
-import { OperatorError, withErrorPrefix } from "../../base/errors.js";
-import type { StructuredLogger } from "../../base/log.js";
-import { computeBackoff } from "../../base/time/backoff.js";
-import { type Millis, minutes, seconds } from "../../base/units.js";
-import { NonBlockingWriter } from "../../system/output/non-blocking-writer.js";
-import { describeSystemError } from "../../system/system-errors.js";
-import { type ConfigErrorHandler, tryOrReportError } from "../config/config-errors.js";
-import type { Settings } from "../config/settings.js";
-import { splitHostAndRequiredPort } from "../net/sockets/addresses.js";
-import { lookupForSocket, lookupPreferIpv4 } from "../net/sockets/lookup.js";
-import type { MetricSink } from "./metrics.js";
+import { formatHostPort, formatIp, parseIp } from "../../base/cluster/address.ts";
+import { OperatorError, withErrorPrefix } from "../../base/errors.ts";
+import type { StructuredLogger } from "../../base/log.ts";
+import { computeBackoff } from "../../base/time/backoff.ts";
+import { type Millis, minutes, seconds } from "../../base/units.ts";
+import { NonBlockingWriter } from "../../system/output/non-blocking-writer.ts";
+import { describeSystemError } from "../../system/system-errors.ts";
+import { type ConfigErrorHandler, tryOrReportError } from "../config/config-errors.ts";
+import type { Settings } from "../config/settings.ts";
+import { splitHostAndRequiredPort } from "../net/sockets/addresses.ts";
+import { lookupForSocket, lookupPreferIpv4 } from "../net/sockets/lookup.ts";
+import type { MetricSink } from "./metrics.ts";
 
 /**
  * The addresses of the statsd and statsite servers. An address is undefined if it is unset or

@@ -1,10 +1,10 @@
 import { PerformanceObserver } from "node:perf_hooks";
-import { seconds } from "../../base/units.js";
-import type { RpcCounters } from "../../rpc/host.js";
-import type { Serf } from "../../serf/serf.js";
-import { trySyscall } from "../../system/paths.js";
-import type { AgentComponent } from "../component.js";
-import type { MetricsAggregator } from "./metrics.js";
+import { seconds } from "../../base/units.ts";
+import type { RpcCounters } from "../../rpc/host.ts";
+import type { Serf } from "../../serf/serf.ts";
+import { trySyscall } from "../../system/paths.ts";
+import type { AgentComponent } from "../component.ts";
+import type { MetricsAggregator } from "./metrics.ts";
 
 /** Poll interval when a metrics sink is configured, the same as in go-metrics. */
 const pollInterval = seconds(1);

@@ -1,12 +1,12 @@
-import type { StructuredLogger } from "../../base/log.js";
-import { formatDuration } from "../../base/time/duration.js";
-import { type Instant, type Millis, minutes, seconds } from "../../base/units.js";
+import type { StructuredLogger } from "../../base/log.ts";
+import { formatDuration } from "../../base/time/duration.ts";
+import { type Instant, type Millis, minutes, seconds } from "../../base/units.ts";
 import {
   type Starvation,
   starvationSummary,
   suggestMoreResources,
-} from "../../observe/starvation.js";
-import type { Stall } from "./event-loop-monitor.js";
+} from "../../observe/starvation.ts";
+import type { Stall } from "./event-loop-monitor.ts";
 
 /** Stalls are ignored for this long, because an application often takes all CPU time as it starts. */
 const startupGrace: Millis = seconds(15);

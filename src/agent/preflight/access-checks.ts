@@ -1,28 +1,28 @@
-import { formatIp, parseIp } from "../../base/cluster/address.js";
-import { isLoopbackIp, isUnspecifiedIp } from "../../base/cluster/ip-ranges.js";
-import { runIgnoringOperatorError } from "../../base/errors.js";
-import type { WarningCallback } from "../../base/json/ignored-json.js";
-import { isAmbiguousUid } from "../../system/processes/user-namespace.js";
-import type { Settings } from "../config/settings.js";
+import { formatIp, parseIp } from "../../base/cluster/address.ts";
+import { isLoopbackIp, isUnspecifiedIp } from "../../base/cluster/ip-ranges.ts";
+import { runIgnoringOperatorError } from "../../base/errors.ts";
+import type { WarningCallback } from "../../base/json/ignored-json.ts";
+import { isAmbiguousUid } from "../../system/processes/user-namespace.ts";
+import type { Settings } from "../config/settings.ts";
 import {
   findSourceAddressForSeeds,
   type RouteFinder,
   systemRouteFinder,
-} from "../net/advertise/source-address.js";
-import { parseSeedIp } from "../net/seeds/join-targets.js";
+} from "../net/advertise/source-address.ts";
+import { parseSeedIp } from "../net/seeds/join-targets.ts";
 import {
   parseHttpAddress,
   resolveAdvertisedAddress,
   resolveAdvertiseFlag,
   resolveBindAddress,
   splitHostAndRequiredPort,
-} from "../net/sockets/addresses.js";
-import { getHostSubnets } from "../net/sockets/interfaces.js";
+} from "../net/sockets/addresses.ts";
+import { getHostSubnets } from "../net/sockets/interfaces.ts";
 import {
   checkConfiguredAddresses,
   createGossipTrustMatcher,
   findAddressRefusal,
-} from "../net/trust/trusted-networks.js";
+} from "../net/trust/trusted-networks.ts";
 
 /** A check must not connect to the seeds, so it assumes that the first one is reachable. */
 const passiveRouteFinder: RouteFinder = { ...systemRouteFinder, canConnect: async () => true };

@@ -1,13 +1,13 @@
-import { stateTagName } from "../../base/cluster/member.js";
-import { isBuiltinQuery } from "../../base/cluster/remote-control.js";
-import { asOperatorErrorOrRethrow, getErrorMessage, OperatorError } from "../../base/errors.js";
-import type { StructuredLogger } from "../../base/log.js";
-import type { Bytes } from "../../base/units.js";
-import type { QueryEvent } from "../../serf/events.js";
-import { encodeText } from "../../wire/text.js";
-import type { LbComponent } from "../components/lb-component.js";
-import type { LocalTagStore } from "../member/local-tags.js";
-import type { PeerQueryHandler } from "./introspection.js";
+import { stateTagName } from "../../base/cluster/member.ts";
+import { isBuiltinQuery } from "../../base/cluster/remote-control.ts";
+import { asOperatorErrorOrRethrow, getErrorMessage, OperatorError } from "../../base/errors.ts";
+import type { StructuredLogger } from "../../base/log.ts";
+import type { Bytes } from "../../base/units.ts";
+import type { QueryEvent } from "../../serf/events.ts";
+import { encodeText } from "../../wire/text.ts";
+import type { LbComponent } from "../components/lb-component.ts";
+import type { LocalTagStore } from "../member/local-tags.ts";
+import type { PeerQueryHandler } from "./introspection.ts";
 
 const validStates = ["ready", "draining", "maint", "starting"];
 

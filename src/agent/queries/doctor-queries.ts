@@ -1,8 +1,8 @@
-import type { Member } from "../../base/cluster/member.js";
-import { lazyImport } from "../../base/lazy-import.js";
-import type { Bytes } from "../../base/units.js";
-import type { Finding } from "../../doctor/finding.js";
-import type { AgentDiagnosticInfo, ApplicationStatus } from "../../observe/agent-setup.js";
+import type { Member } from "../../base/cluster/member.ts";
+import { lazyImport } from "../../base/lazy-import.ts";
+import type { Bytes } from "../../base/units.ts";
+import type { Finding } from "../../doctor/finding.ts";
+import type { AgentDiagnosticInfo, ApplicationStatus } from "../../observe/agent-setup.ts";
 import {
   type HostPortStatus,
   maxReportedProblems,
@@ -10,15 +10,15 @@ import {
   type ReachabilityResponse,
   reachabilityQueryName,
   reachabilityRequestSchema,
-} from "../../observe/reachability.js";
-import { decodeText, encodeText } from "../../wire/text.js";
-import { packageVersion } from "../config/package-version.js";
-import type { PathProber } from "../net/diagnosis/path-check.js";
+} from "../../observe/reachability.ts";
+import { decodeText, encodeText } from "../../wire/text.ts";
+import { packageVersion } from "../config/package-version.ts";
+import type { PathProber } from "../net/diagnosis/path-check.ts";
 import {
   getMaxResponsePayloadBytes,
   type IntrospectionServices,
   type QueryResponseSizeParams,
-} from "./introspection.js";
+} from "./introspection.ts";
 
 /** Dependencies for answering the doctor's reachability and application queries. */
 export interface DoctorQueryDeps extends QueryResponseSizeParams {
@@ -99,7 +99,7 @@ export function registerDoctorQueries(
     const state = application();
     if (state === undefined) return encodeText(JSON.stringify({ ...response, application: null }));
     const { diagnoseApplication, encodeApplicationReport } = await lazyImport(
-      () => import("./application-report.js"),
+      () => import("./application-report.ts"),
     );
     if (cachedReport === undefined || performance.now() - cachedReport.at > reportTtl) {
       cachedReport = {
@@ -114,11 +114,11 @@ export function registerDoctorQueries(
 
 async function checkPort(port: number, member: Member | undefined): Promise<HostPortStatus> {
   const { getPortListenStatus, readListeningSockets } = await lazyImport(
-    () => import("../../system/network/listening-sockets.js"),
+    () => import("../../system/network/listening-sockets.ts"),
   );
-  const { isServiceBehindNat } = await lazyImport(() => import("../../doctor/cluster/nat.js"));
+  const { isServiceBehindNat } = await lazyImport(() => import("../../doctor/cluster/nat.ts"));
   const { findListenerFamily } = await lazyImport(
-    () => import("../../doctor/host/address-family.js"),
+    () => import("../../doctor/host/address-family.ts"),
   );
   const listeners = await readListeningSockets();
   const family = listeners && findListenerFamily(listeners, port);

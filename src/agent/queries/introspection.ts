@@ -1,16 +1,16 @@
-import type { BuiltinQueryName } from "../../base/cluster/remote-control.js";
-import { getResponseCapacityBytes } from "../../base/cluster/response-size.js";
-import { OperatorError } from "../../base/errors.js";
-import { type Fields, parseFields } from "../../base/json/json-schema.js";
-import type { Bytes } from "../../base/units.js";
-import { EventHistory, filterHistoryByNode } from "../../observe/event-history.js";
+import type { BuiltinQueryName } from "../../base/cluster/remote-control.ts";
+import { getResponseCapacityBytes } from "../../base/cluster/response-size.ts";
+import { OperatorError } from "../../base/errors.ts";
+import { type Fields, parseFields } from "../../base/json/json-schema.ts";
+import type { Bytes } from "../../base/units.ts";
+import { EventHistory, filterHistoryByNode } from "../../observe/event-history.ts";
 import {
   type IntrospectionMethodName,
   type IntrospectionMethods,
   introspectionParameters,
-} from "../../observe/introspection-methods.js";
-import { createUnsupportedMethodError } from "../../rpc/errors.js";
-import { encodeText } from "../../wire/text.js";
+} from "../../observe/introspection-methods.ts";
+import { createUnsupportedMethodError } from "../../rpc/errors.ts";
+import { encodeText } from "../../wire/text.ts";
 
 /**
  * The agent's event history and the request handlers that expose its state to the CLI, HTTP clients

@@ -1,21 +1,21 @@
-import { isDrainingOrInMaintenance, listBalancerNames } from "../../base/cluster/member.js";
+import { isDrainingOrInMaintenance, listBalancerNames } from "../../base/cluster/member.ts";
 import {
   classifyQuery,
   formatRefusal,
   parseRemoteControl,
   type RemoteControlKind,
-} from "../../base/cluster/remote-control.js";
-import { tryParseJsonObject } from "../../base/json/json-object.js";
-import type { LogFields, StructuredLogger } from "../../base/log.js";
-import { TokenBucket } from "../../base/time/token-bucket.js";
-import { type Instant, type Millis, minutes } from "../../base/units.js";
-import { encodeKeyFailure } from "../../serf/queries/key-query-handler.js";
-import type { QueryDecision, RemoteFilter, RemoteQueryMessage } from "../../serf/remote-filter.js";
-import type { Serf } from "../../serf/serf.js";
-import { encodeText } from "../../wire/text.js";
-import type { LbComponent } from "../components/lb-component.js";
-import type { ReloadableSettings } from "../config/reloadable-settings.js";
-import { parseStateRequest } from "./builtin-queries.js";
+} from "../../base/cluster/remote-control.ts";
+import { tryParseJsonObject } from "../../base/json/json-object.ts";
+import type { LogFields, StructuredLogger } from "../../base/log.ts";
+import { TokenBucket } from "../../base/time/token-bucket.ts";
+import { type Instant, type Millis, minutes } from "../../base/units.ts";
+import { encodeKeyFailure } from "../../serf/queries/key-query-handler.ts";
+import type { QueryDecision, RemoteFilter, RemoteQueryMessage } from "../../serf/remote-filter.ts";
+import type { Serf } from "../../serf/serf.ts";
+import { encodeText } from "../../wire/text.ts";
+import type { LbComponent } from "../components/lb-component.ts";
+import type { ReloadableSettings } from "../config/reloadable-settings.ts";
+import { parseStateRequest } from "./builtin-queries.ts";
 
 export interface RemoteControlFilterDeps {
   readonly log: StructuredLogger;

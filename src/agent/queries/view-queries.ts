@@ -1,16 +1,16 @@
-import { formatAddress } from "../../base/cluster/address.js";
-import type { Member } from "../../base/cluster/member.js";
-import { getResponseCapacityBytes } from "../../base/cluster/response-size.js";
-import { weakMemoize } from "../../base/collections.js";
-import { type MemberDigestEntry, MemberListDigest } from "../../observe/view/view-digest.js";
+import { formatAddress } from "../../base/cluster/address.ts";
+import type { Member } from "../../base/cluster/member.ts";
+import { getResponseCapacityBytes } from "../../base/cluster/response-size.ts";
+import { weakMemoize } from "../../base/collections.ts";
+import { type MemberDigestEntry, MemberListDigest } from "../../observe/view/view-digest.ts";
 import {
   handleMemberListRequest,
   memberListQueryName,
   toMemberListDigestResponse,
-} from "../../observe/view/view-query.js";
-import type { Serf } from "../../serf/serf.js";
-import { encodeText } from "../../wire/text.js";
-import type { IntrospectionServices } from "./introspection.js";
+} from "../../observe/view/view-query.ts";
+import type { Serf } from "../../serf/serf.ts";
+import { encodeText } from "../../wire/text.ts";
+import type { IntrospectionServices } from "./introspection.ts";
 
 /**
  * Registers the introspection method and the peer query that report this agent's membership view,

@@ -1,15 +1,15 @@
-import { binarySearch } from "../../base/collections.js";
-import type { Bytes } from "../../base/units.js";
-import type { EventHistory, WallTime } from "../../observe/event-history.js";
+import { binarySearch } from "../../base/collections.ts";
+import type { Bytes } from "../../base/units.ts";
+import type { EventHistory, WallTime } from "../../observe/event-history.ts";
 import {
   encodeWhyResponse,
   whyCompressionDictionary,
   whyRequestSchema,
-} from "../../observe/why/response.js";
-import { selectWhyReportItems, type WhyReportItem } from "../../observe/why/select-report-items.js";
-import { compressJson } from "../../rpc/compressed-json.js";
-import { decodeText, encodeText } from "../../wire/text.js";
-import { getMaxResponsePayloadBytes, type QueryResponseSizeParams } from "./introspection.js";
+} from "../../observe/why/response.ts";
+import { selectWhyReportItems, type WhyReportItem } from "../../observe/why/select-report-items.ts";
+import { compressJson } from "../../rpc/compressed-json.ts";
+import { decodeText, encodeText } from "../../wire/text.ts";
+import { getMaxResponsePayloadBytes, type QueryResponseSizeParams } from "./introspection.ts";
 
 export interface MemberHistoryQueryDeps extends QueryResponseSizeParams {
   readonly history: EventHistory;

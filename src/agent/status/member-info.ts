@@ -1,12 +1,12 @@
-import { formatAddress, formatIp } from "../../base/cluster/address.js";
-import type { Member } from "../../base/cluster/member.js";
-import { countOccurrences } from "../../base/collections.js";
-import type { Instant, Millis } from "../../base/units.js";
-import { type EventHistory, formatIsoTime, type WallTime } from "../../observe/event-history.js";
-import type { IntrospectionMethods } from "../../observe/introspection-methods.js";
-import type { MemberCounts, MemberInfo } from "../../observe/member-info.js";
-import type { Serf } from "../../serf/serf.js";
-import { compileMemberFilter } from "../member/member-list.js";
+import { formatAddress, formatIp } from "../../base/cluster/address.ts";
+import type { Member } from "../../base/cluster/member.ts";
+import { countOccurrences } from "../../base/collections.ts";
+import type { Instant, Millis } from "../../base/units.ts";
+import { type EventHistory, formatIsoTime, type WallTime } from "../../observe/event-history.ts";
+import type { IntrospectionMethods } from "../../observe/introspection-methods.ts";
+import type { MemberCounts, MemberInfo } from "../../observe/member-info.ts";
+import type { Serf } from "../../serf/serf.ts";
+import { compileMemberFilter } from "../member/member-list.ts";
 
 interface MemberInfoDeps {
   readonly serf: Pick<Serf, "local" | "member" | "members" | "rtt" | "suspicions">;

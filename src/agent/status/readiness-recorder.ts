@@ -1,7 +1,7 @@
-import type { Member } from "../../base/cluster/member.js";
-import { getReadiness, type MemberReadiness } from "../../base/cluster/readiness.js";
-import type { EventHistory } from "../../observe/event-history.js";
-import type { AgentComponent, SupervisedApp } from "../component.js";
+import type { Member } from "../../base/cluster/member.ts";
+import { getReadiness, type MemberReadiness } from "../../base/cluster/readiness.ts";
+import type { EventHistory } from "../../observe/event-history.ts";
+import type { AgentComponent, SupervisedApp } from "../component.ts";
 
 export interface ReadinessRecorderDeps {
   readonly serf: { readonly local: Pick<Member, "name" | "tags"> };

@@ -1,4 +1,4 @@
-import type { Bytes } from "../units.js";
+import type { Bytes } from "../units.ts";
 
 /**
  * A member's IP address and port.

@@ -1,4 +1,4 @@
-import type { PoolServer } from "./pool-handlers.js";
+import type { PoolServer } from "./pool-handlers.ts";
 
 /** Joins the fields of a line of handler input. Only tabs and newlines would break the format. */
 export function joinColumns(fields: readonly string[]): string {

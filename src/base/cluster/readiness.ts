@@ -1,5 +1,5 @@
-import { describeDegradation, getDegradation } from "./degraded.js";
-import { getMemberServiceState } from "./member.js";
+import { describeDegradation, getDegradation } from "./degraded.ts";
+import { getMemberServiceState } from "./member.ts";
 
 export const memberReadinessKinds = [
   "ready",

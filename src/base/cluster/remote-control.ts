@@ -1,4 +1,4 @@
-import { OperatorError } from "../errors.js";
+import { OperatorError } from "../errors.ts";
 
 /** What `-remote-control` can allow other members to do to an agent. */
 export const remoteControlKinds = ["lb", "state", "keys", "events", "queries"] as const;

@@ -1,4 +1,4 @@
-import { utf8Length } from "../text/utf8-length.js";
+import { utf8Length } from "../text/utf8-length.ts";
 
 /** Serf's default for `query_response_size_limit`. */
 export const defaultResponseSizeLimit = 1_024;

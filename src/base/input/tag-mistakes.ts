@@ -1,6 +1,6 @@
-import { parseIp } from "../cluster/address.js";
-import { describeUnknownState, stateTagName } from "../cluster/member.js";
-import { findMistake, type MistakeRule, quoteValue, textRules } from "./input-mistakes.js";
+import { parseIp } from "../cluster/address.ts";
+import { describeUnknownState, stateTagName } from "../cluster/member.ts";
+import { findMistake, type MistakeRule, quoteValue, textRules } from "./input-mistakes.ts";
 
 /** The values that the load balancer and the DNS server can use for a tag. */
 interface TagFormat {

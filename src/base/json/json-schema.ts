@@ -4,7 +4,7 @@
 //
 // Parsers drop unknown fields, so that they accept documents from newer releases. A field that older
 // releases do not write must be optional or have a fallback.
-import { isObject, tryParseJson } from "./json-object.js";
+import { isObject, tryParseJson } from "./json-object.ts";
 
 /** A JSON Schema or another fragment of the OpenAPI document. */
 export type JsonSchema = Readonly<Record<string, unknown>>;

@@ -1,4 +1,4 @@
-import type { Millis } from "../units.js";
+import type { Millis } from "../units.ts";
 
 /** The first and the longest delay of an exponential backoff. */
 export type BackoffRange = readonly [initial: Millis, max: Millis];

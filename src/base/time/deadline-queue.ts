@@ -1,4 +1,4 @@
-import type { Instant } from "../units.js";
+import type { Instant } from "../units.ts";
 
 /**
  * A priority queue of items ordered by due time. Items with the same time are dequeued in insertion

@@ -1,5 +1,5 @@
-import { OperatorError } from "../errors.js";
-import type { Millis } from "../units.js";
+import { OperatorError } from "../errors.ts";
+import type { Millis } from "../units.ts";
 
 /**
  * Milliseconds per unit, for the units that Go's time.ParseDuration accepts. Both Unicode micro

@@ -1,5 +1,5 @@
-import type { Instant, Millis } from "../units.js";
-import { DeadlineQueue } from "./deadline-queue.js";
+import type { Instant, Millis } from "../units.ts";
+import { DeadlineQueue } from "./deadline-queue.ts";
 
 /**
  * A timer callback. `now` is the driver's current time, which is at or after the scheduled time.

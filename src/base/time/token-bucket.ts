@@ -1,4 +1,4 @@
-import type { Instant, Millis } from "../units.js";
+import type { Instant, Millis } from "../units.ts";
 
 /** A token bucket that permits bursts without exceeding a long-term rate. */
 export class TokenBucket {

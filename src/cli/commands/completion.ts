@@ -1,10 +1,10 @@
-import { OperatorError } from "../../base/errors.js";
-import { UsageError } from "../argv.js";
-import type { CliCommand, CommandRegistryEntry } from "../command.js";
-import { generateBashCompletion } from "../completion/bash.js";
-import { loadCommandTree } from "../completion/command-tree.js";
-import { generateFishCompletion } from "../completion/fish.js";
-import { generateZshCompletion } from "../completion/zsh.js";
+import { OperatorError } from "../../base/errors.ts";
+import { UsageError } from "../argv.ts";
+import type { CliCommand, CommandRegistryEntry } from "../command.ts";
+import { generateBashCompletion } from "../completion/bash.ts";
+import { loadCommandTree } from "../completion/command-tree.ts";
+import { generateFishCompletion } from "../completion/fish.ts";
+import { generateZshCompletion } from "../completion/zsh.ts";
 
 const scripts = new Map(
   Object.entries({

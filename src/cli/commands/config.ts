@@ -1,27 +1,27 @@
-import type { AgentConfig } from "../../agent/config/config.js";
+import type { AgentConfig } from "../../agent/config/config.ts";
 import {
   type ConfigSource,
   defaultConfigSource,
   formatConfigSource,
-} from "../../agent/config/merge.js";
+} from "../../agent/config/merge.ts";
 import {
   type SettingDefinition,
   settingDefinitions,
   toRedactedConfigValue,
-} from "../../agent/config/settings.js";
-import { listAccessNotes } from "../../agent/preflight/access-checks.js";
-import { checkConfig } from "../../agent/preflight/config-check.js";
-import { findHandlerProblems, formatHandlerWarning } from "../../agent/preflight/handler-checks.js";
-import { createUnknownSubcommandError, UsageError } from "../argv.js";
-import { type CliCommand, markFlagsInherited } from "../command.js";
-import { showsHints } from "../hints/print-hints.js";
+} from "../../agent/config/settings.ts";
+import { listAccessNotes } from "../../agent/preflight/access-checks.ts";
+import { checkConfig } from "../../agent/preflight/config-check.ts";
+import { findHandlerProblems, formatHandlerWarning } from "../../agent/preflight/handler-checks.ts";
+import { createUnknownSubcommandError, UsageError } from "../argv.ts";
+import { type CliCommand, markFlagsInherited } from "../command.ts";
+import { showsHints } from "../hints/print-hints.ts";
 import {
   createResultPrinter,
   escapeControlCharacters,
   formatColumns,
   outputFormatFlag,
-} from "../output.js";
-import { agentFlags, supervisedAppFlags, toHintedConfigInputs } from "./agent.js";
+} from "../output.ts";
+import { agentFlags, supervisedAppFlags, toHintedConfigInputs } from "./agent.ts";
 
 /** The flags of both `agent` and `run`. */
 const allFlags = markFlagsInherited([...agentFlags, ...supervisedAppFlags]);

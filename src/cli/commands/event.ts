@@ -1,7 +1,7 @@
-import type { Bytes } from "../../base/units.js";
-import { UsageError } from "../argv.js";
-import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
-import { callAgent, defineFlagsWithRpc } from "../rpc-options.js";
+import type { Bytes } from "../../base/units.ts";
+import { UsageError } from "../argv.ts";
+import type { CliCommand, ParsedArgs, Terminal } from "../command.ts";
+import { callAgent, defineFlagsWithRpc } from "../rpc-options.ts";
 
 export const eventCommand: CliCommand = {
   name: "event",
@@ -51,6 +51,6 @@ export async function parseNameAndPayloadArgs(
   }
   if (!/[\udc80-\udcff]/.test(payload)) return { name, payload: Buffer.from(payload) };
   // The payload contains bytes that are not UTF-8. See `recoverRawArguments` in main.ts.
-  const { encodeText } = await import("../../wire/text.js");
+  const { encodeText } = await import("../../wire/text.ts");
   return { name, payload: encodeText(payload) };
 }

@@ -1,17 +1,17 @@
-import { type Millis, seconds } from "../../base/units.js";
-import { finishedRunResults } from "../../observe/handler-run.js";
-import type { IntrospectionMethods } from "../../observe/introspection-methods.js";
-import { createUnknownSubcommandError, UsageError } from "../argv.js";
-import type { CliCommand, ParsedArgs } from "../command.js";
+import { type Millis, seconds } from "../../base/units.ts";
+import { finishedRunResults } from "../../observe/handler-run.ts";
+import type { IntrospectionMethods } from "../../observe/introspection-methods.ts";
+import { createUnknownSubcommandError, UsageError } from "../argv.ts";
+import type { CliCommand, ParsedArgs } from "../command.ts";
 import {
   formatHandlerLog,
   formatHandlerStates,
   formatRerunResult,
   isHandlerHealthy,
-} from "../handlers/format.js";
-import { handlerTestCommand } from "../handlers/test-command.js";
-import { createResultPrinter, outputFormatFlag } from "../output.js";
-import { callAgent, defineFlagsWithRpc, rpcFlags } from "../rpc-options.js";
+} from "../handlers/format.ts";
+import { handlerTestCommand } from "../handlers/test-command.ts";
+import { createResultPrinter, outputFormatFlag } from "../output.ts";
+import { callAgent, defineFlagsWithRpc, rpcFlags } from "../rpc-options.ts";
 
 /** Default number of runs that `handlers log` shows. */
 const defaultLimit = 50;

@@ -1,11 +1,11 @@
-import { withErrorPrefixAsync } from "../../base/errors.js";
-import { formatDuration } from "../../base/time/duration.js";
-import { type Millis, seconds } from "../../base/units.js";
-import { type AgentHealthInput, evaluateAgentHealth } from "../../observe/health.js";
-import type { RpcClient } from "../../rpc/client.js";
-import { UsageError } from "../argv.js";
-import type { CliCommand } from "../command.js";
-import { defineFlagsWithRpc, withAgentConnection } from "../rpc-options.js";
+import { withErrorPrefixAsync } from "../../base/errors.ts";
+import { formatDuration } from "../../base/time/duration.ts";
+import { type Millis, seconds } from "../../base/units.ts";
+import { type AgentHealthInput, evaluateAgentHealth } from "../../observe/health.ts";
+import type { RpcClient } from "../../rpc/client.ts";
+import { UsageError } from "../argv.ts";
+import type { CliCommand } from "../command.ts";
+import { defineFlagsWithRpc, withAgentConnection } from "../rpc-options.ts";
 
 /**
  * Default timeout of the health check. It is short because Docker and Kubernetes kill a slow check,

@@ -1,22 +1,22 @@
-import { withErrorPrefixAsync } from "../../base/errors.js";
-import { sortEntriesByKey } from "../../base/text/compare-strings.js";
-import type { RpcStats } from "../../rpc/api.js";
-import type { RpcClient } from "../../rpc/client.js";
-import type { CliCommand, Terminal } from "../command.js";
-import { formatMonitorEvent } from "../go-syntax.js";
+import { withErrorPrefixAsync } from "../../base/errors.ts";
+import { sortEntriesByKey } from "../../base/text/compare-strings.ts";
+import type { RpcStats } from "../../rpc/api.ts";
+import type { RpcClient } from "../../rpc/client.ts";
+import type { CliCommand, Terminal } from "../command.ts";
+import { formatMonitorEvent } from "../go-syntax.ts";
 import {
   createResultPrinter,
   escapeControlCharacters,
   outputFormatFlag,
   toSortedObject,
-} from "../output.js";
+} from "../output.ts";
 import {
   callAgent,
   defineFlagsWithRpc,
   rpcFlags,
   waitForInterrupt,
   withAgentConnection,
-} from "../rpc-options.js";
+} from "../rpc-options.ts";
 
 export const infoCommand: CliCommand = {
   name: "info",

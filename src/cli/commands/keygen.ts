@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import type { CliCommand } from "../command.js";
+import type { CliCommand } from "../command.ts";
 
 /** Serf generates 32-byte keys, which selects AES-256. */
 const keyBytes = 32;

@@ -1,9 +1,9 @@
-import { createUnknownSubcommandError, UsageError } from "../argv.js";
-import type { CliCommand, Subcommand } from "../command.js";
-import { lbControlSubcommands } from "../lb/control-commands.js";
-import { lbApplyCommand, lbDiffCommand, lbRenderCommand } from "../lb/one-shot.js";
-import { lbStatusCommand } from "../lb/status.js";
-import { lbWatchCommand } from "../lb/watch.js";
+import { createUnknownSubcommandError, UsageError } from "../argv.ts";
+import type { CliCommand, Subcommand } from "../command.ts";
+import { lbControlSubcommands } from "../lb/control-commands.ts";
+import { lbApplyCommand, lbDiffCommand, lbRenderCommand } from "../lb/one-shot.ts";
+import { lbStatusCommand } from "../lb/status.ts";
+import { lbWatchCommand } from "../lb/watch.ts";
 
 const subcommands: readonly Subcommand[] = [
   { name: "apply", summary: "Sync the proxies with the member list once", command: lbApplyCommand },

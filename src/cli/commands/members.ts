@@ -1,11 +1,11 @@
-import type { MemberFilter } from "../../rpc/api.js";
-import { parseTagPairs, UsageError } from "../argv.js";
-import { type CliCommand, defineFlags, type ParsedArgs, type Terminal } from "../command.js";
-import { explainIgnoredFilter, explainUnknownStatus } from "../hints/filter-hints.js";
-import { printHints } from "../hints/print-hints.js";
-import { fetchMemberListing, formatMembersJson, formatMembersText } from "../members/list.js";
-import { commonOutputFormats, validateOutputFormat } from "../output.js";
-import { defineFlagsWithRpc, withAgentConnection } from "../rpc-options.js";
+import type { MemberFilter } from "../../rpc/api.ts";
+import { parseTagPairs, UsageError } from "../argv.ts";
+import { type CliCommand, defineFlags, type ParsedArgs, type Terminal } from "../command.ts";
+import { explainIgnoredFilter, explainUnknownStatus } from "../hints/filter-hints.ts";
+import { printHints } from "../hints/print-hints.ts";
+import { fetchMemberListing, formatMembersJson, formatMembersText } from "../members/list.ts";
+import { commonOutputFormats, validateOutputFormat } from "../output.ts";
+import { defineFlagsWithRpc, withAgentConnection } from "../rpc-options.ts";
 
 /** The formats that apply only to a plain listing, without `-agree` or `-watch`. */
 const listingFormats = ["csv", "hosts", "env", "template"] as const;
@@ -86,7 +86,7 @@ export const membersCommand: CliCommand = {
       const displayFormat = requireTextOrJson(format, "-agree");
       if (args.isEnabled("watch"))
         throw new UsageError("-agree and -watch cannot be used together.");
-      const { printMemberListComparison } = await import("../members/agreement-report.js");
+      const { printMemberListComparison } = await import("../members/agreement-report.ts");
       return await printMemberListComparison(displayFormat, args, terminal);
     }
     // Serf always prints this warning to stdout, which corrupts JSON output. We keep that for the
@@ -99,7 +99,7 @@ export const membersCommand: CliCommand = {
     }
     if (!args.isEnabled("watch")) return await listMembers(filter, format, args, terminal);
     const displayFormat = requireTextOrJson(format, "-watch");
-    const { watchMembers } = await import("../members/watch.js");
+    const { watchMembers } = await import("../members/watch.ts");
     return await watchMembers(filter, displayFormat, args, terminal);
   },
 };
@@ -135,7 +135,7 @@ async function listMembers(
   if (format === "text") terminal.out(formatMembersText(listing, args.isEnabled("detailed")));
   else if (format === "json") terminal.out(formatMembersJson(listing));
   else {
-    const { formatMembersAs } = await import("../members/formats.js");
+    const { formatMembersAs } = await import("../members/formats.ts");
     const { text, warnings } = await formatMembersAs(listing.members, format, args);
     for (const warning of warnings) terminal.err(`Warning: ${warning}\n`);
     terminal.out(text);

@@ -1,7 +1,7 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { findPackageRoot } from "../../system/package-root.js";
-import type { CliCommand } from "../command.js";
+import { findPackageRoot } from "../../system/package-root.ts";
+import type { CliCommand } from "../command.ts";
 
 export const pathCommand: CliCommand = {
   name: "path",

@@ -1,9 +1,9 @@
-import { OperatorError } from "../../base/errors.js";
-import { type Millis, seconds } from "../../base/units.js";
-import { UsageError } from "../argv.js";
-import type { CliCommand } from "../command.js";
-import { escapeControlCharacters } from "../output.js";
-import { callAgent, rpcFlags } from "../rpc-options.js";
+import { OperatorError } from "../../base/errors.ts";
+import { type Millis, seconds } from "../../base/units.ts";
+import { UsageError } from "../argv.ts";
+import type { CliCommand } from "../command.ts";
+import { escapeControlCharacters } from "../output.ts";
+import { callAgent, rpcFlags } from "../rpc-options.ts";
 
 /** A reload waits for a running reconciliation, and for the broadcast of changed tags. */
 const reloadTimeout: Millis = seconds(60);

@@ -1,15 +1,15 @@
-import { formatHostPort } from "../../base/cluster/address.js";
-import type { Resolution, ResolvedPlace } from "../../observe/resolution.js";
-import { UsageError } from "../argv.js";
-import type { CliCommand } from "../command.js";
+import { formatHostPort } from "../../base/cluster/address.ts";
+import type { Resolution, ResolvedPlace } from "../../observe/resolution.ts";
+import { UsageError } from "../argv.ts";
+import type { CliCommand } from "../command.ts";
 import {
   createResultPrinter,
   escapeControlCharacters,
   escapeControlsAndWhitespace,
   formatColumns,
   outputFormatFlag,
-} from "../output.js";
-import { callAgent, rpcFlags } from "../rpc-options.js";
+} from "../output.ts";
+import { callAgent, rpcFlags } from "../rpc-options.ts";
 
 export const resolveCommand: CliCommand = {
   name: "resolve",

@@ -1,13 +1,13 @@
-import { estimateRttNanos } from "../../base/cluster/coordinate-distance.js";
-import { OperatorError, withErrorPrefixAsync } from "../../base/errors.js";
-import { nanosPerMilli } from "../../base/units.js";
-import type { RpcCoordinate } from "../../rpc/api.js";
-import type { RpcClient } from "../../rpc/client.js";
-import { UsageError } from "../argv.js";
-import type { CliCommand } from "../command.js";
-import { quoteGoString } from "../go-syntax.js";
-import { rpcFlags, withAgentConnection } from "../rpc-options.js";
-import { fetchNodeName } from "../rpc-requests.js";
+import { estimateRttNanos } from "../../base/cluster/coordinate-distance.ts";
+import { OperatorError, withErrorPrefixAsync } from "../../base/errors.ts";
+import { nanosPerMilli } from "../../base/units.ts";
+import type { RpcCoordinate } from "../../rpc/api.ts";
+import type { RpcClient } from "../../rpc/client.ts";
+import { UsageError } from "../argv.ts";
+import type { CliCommand } from "../command.ts";
+import { quoteGoString } from "../go-syntax.ts";
+import { rpcFlags, withAgentConnection } from "../rpc-options.ts";
+import { fetchNodeName } from "../rpc-requests.ts";
 
 export const rttCommand: CliCommand = {
   name: "rtt",

@@ -1,18 +1,18 @@
 import { pathToFileURL } from "node:url";
-import { shellQuoteIfNeeded } from "../../base/text/shell-words.js";
-import type { JobProgress, SimulationJob } from "../../sim/report/job.js";
-import { runSimulationJob } from "../../sim/report/simulation.js";
-import { buildTables, formatTables } from "../../sim/report/tables.js";
-import { formatCount, formatPercent, formatSimTime } from "../../sim/report/units.js";
-import { findPackageRoot } from "../../system/package-root.js";
-import { isWorkingDirectoryDeleted, toAbsolutePath } from "../../system/working-directory.js";
-import { UsageError } from "../argv.js";
-import type { CliCommand, ParsedArgs } from "../command.js";
-import { createResultPrinter } from "../output.js";
-import { waitForInterrupt } from "../rpc-options.js";
-import { parseSimulationJob, simulateFlags } from "../simulate-options.js";
-import { createProgressBar, StatusLine } from "../status-line.js";
-import { readPackageVersion } from "./version.js";
+import { shellQuoteIfNeeded } from "../../base/text/shell-words.ts";
+import type { JobProgress, SimulationJob } from "../../sim/report/job.ts";
+import { runSimulationJob } from "../../sim/report/simulation.ts";
+import { buildTables, formatTables } from "../../sim/report/tables.ts";
+import { formatCount, formatPercent, formatSimTime } from "../../sim/report/units.ts";
+import { findPackageRoot } from "../../system/package-root.ts";
+import { isWorkingDirectoryDeleted, toAbsolutePath } from "../../system/working-directory.ts";
+import { UsageError } from "../argv.ts";
+import type { CliCommand, ParsedArgs } from "../command.ts";
+import { createResultPrinter } from "../output.ts";
+import { waitForInterrupt } from "../rpc-options.ts";
+import { parseSimulationJob, simulateFlags } from "../simulate-options.ts";
+import { createProgressBar, StatusLine } from "../status-line.ts";
+import { readPackageVersion } from "./version.ts";
 
 const bundleDirectory = pathToFileURL(`${findPackageRoot()}/dist/bundle/`);
 const workerFile = new URL("simulate/worker.js", bundleDirectory);
@@ -54,7 +54,7 @@ export const simulateCommand: CliCommand = {
     const writeReport =
       path === undefined
         ? undefined
-        : (await import("../../sim/report/html.js")).createReportWriter(path, pageAssets);
+        : (await import("../../sim/report/html.ts")).createReportWriter(path, pageAssets);
     const line = new StatusLine(terminal);
     const bar = createProgressBar(line);
     const show = ({ done, nodes, seed }: JobProgress) =>

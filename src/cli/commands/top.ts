@@ -1,19 +1,19 @@
-import { OperatorError } from "../../base/errors.js";
-import { type Millis, seconds } from "../../base/units.js";
-import { UsageError } from "../argv.js";
-import { type CliCommand, defineFlags, type ParsedArgs } from "../command.js";
-import { type LiveView, runLiveView } from "../live/live-view.js";
-import { type Colorizer, createColorizer } from "../live/table.js";
-import { formatGoJson, outputFormatFlag, parseOutputFormat } from "../output.js";
-import { connectAgentFromFlags, rpcFlags, withAgentConnection } from "../rpc-options.js";
+import { OperatorError } from "../../base/errors.ts";
+import { type Millis, seconds } from "../../base/units.ts";
+import { UsageError } from "../argv.ts";
+import { type CliCommand, defineFlags, type ParsedArgs } from "../command.ts";
+import { type LiveView, runLiveView } from "../live/live-view.ts";
+import { type Colorizer, createColorizer } from "../live/table.ts";
+import { formatGoJson, outputFormatFlag, parseOutputFormat } from "../output.ts";
+import { connectAgentFromFlags, rpcFlags, withAgentConnection } from "../rpc-options.ts";
 import {
   getNextSortOrder,
   type MemberSortOrder,
   memberSortOrders,
   renderDashboardFrame,
-} from "../top/render.js";
-import { createDashboardSnapshotFetcher, type DashboardSnapshot } from "../top/snapshot.js";
-import { memberFilterFlags, parseMemberFilter } from "./members.js";
+} from "../top/render.ts";
+import { createDashboardSnapshotFetcher, type DashboardSnapshot } from "../top/snapshot.ts";
+import { memberFilterFlags, parseMemberFilter } from "./members.ts";
 
 const defaultInterval: Millis = seconds(1);
 const minInterval: Millis = 200;

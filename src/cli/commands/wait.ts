@@ -1,33 +1,33 @@
-import type { Member } from "../../base/cluster/member.js";
+import type { Member } from "../../base/cluster/member.ts";
 import {
   asOperatorErrorOrRethrow,
   type OperatorError,
   withErrorPrefixAsync,
-} from "../../base/errors.js";
-import { formatDuration } from "../../base/time/duration.js";
-import { type Millis, seconds } from "../../base/units.js";
-import type { RpcClient } from "../../rpc/client.js";
-import { scheduleTimeout } from "../../system/timers.js";
-import { UsageError } from "../argv.js";
-import { listAbsentBalancers } from "../balancer-cluster.js";
-import { checkBalancersInSync } from "../balancer-wait-condition.js";
-import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
-import { warnAboutAbsentBalancers } from "../drain-report.js";
-import { printErrorAdvice } from "../error-advice.js";
-import { type AgentWatchState, watchAgent } from "../live/watch-agent.js";
-import { escapeControlCharacters } from "../output.js";
-import { connectAgentFromFlags, defineFlagsWithRpc, runUntilInterrupted } from "../rpc-options.js";
-import { fetchGossipMembers, fetchMembers } from "../rpc-requests.js";
-import { createServingCondition } from "../serving-wait-condition.js";
-import { StatusLine } from "../status-line.js";
+} from "../../base/errors.ts";
+import { formatDuration } from "../../base/time/duration.ts";
+import { type Millis, seconds } from "../../base/units.ts";
+import type { RpcClient } from "../../rpc/client.ts";
+import { scheduleTimeout } from "../../system/timers.ts";
+import { UsageError } from "../argv.ts";
+import { listAbsentBalancers } from "../balancer-cluster.ts";
+import { checkBalancersInSync } from "../balancer-wait-condition.ts";
+import type { CliCommand, ParsedArgs, Terminal } from "../command.ts";
+import { warnAboutAbsentBalancers } from "../drain-report.ts";
+import { printErrorAdvice } from "../error-advice.ts";
+import { type AgentWatchState, watchAgent } from "../live/watch-agent.ts";
+import { escapeControlCharacters } from "../output.ts";
+import { connectAgentFromFlags, defineFlagsWithRpc, runUntilInterrupted } from "../rpc-options.ts";
+import { fetchGossipMembers, fetchMembers } from "../rpc-requests.ts";
+import { createServingCondition } from "../serving-wait-condition.ts";
+import { StatusLine } from "../status-line.ts";
 import {
   checkMemberListsConverged,
   createMemberCountCondition,
   createMembershipSettledCondition,
   type WaitCondition,
   type WaitConditionState,
-} from "../wait-conditions.js";
-import { memberFilterFlags, parseMemberFilter, regexAnchoringHelpText } from "./members.js";
+} from "../wait-conditions.ts";
+import { memberFilterFlags, parseMemberFilter, regexAnchoringHelpText } from "./members.ts";
 
 const defaultTimeout: Millis = seconds(60);
 

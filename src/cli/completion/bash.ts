@@ -1,6 +1,6 @@
-import { shellQuote } from "../../base/text/shell-words.js";
-import type { CliCommand, FlagSpec } from "../command.js";
-import { type CommandTree, flattenCommandTree } from "./command-tree.js";
+import { shellQuote } from "../../base/text/shell-words.ts";
+import type { CliCommand, FlagSpec } from "../command.ts";
+import { type CommandTree, flattenCommandTree } from "./command-tree.ts";
 
 /**
  * Generates the bash completion script. It supports bash 3.2 and later and does not need the

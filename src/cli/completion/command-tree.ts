@@ -1,4 +1,4 @@
-import type { CommandRegistryEntry, Subcommand } from "../command.js";
+import type { CommandRegistryEntry, Subcommand } from "../command.ts";
 
 /**
  * All commands, fully loaded. Shell completions and the man page are generated from the same

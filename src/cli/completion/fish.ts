@@ -1,6 +1,6 @@
-import type { CompletionHint } from "../../base/input/completion-hint.js";
-import type { CliCommand } from "../command.js";
-import { type CommandTree, flattenCommandTree, getFirstSentence } from "./command-tree.js";
+import type { CompletionHint } from "../../base/input/completion-hint.ts";
+import type { CliCommand } from "../command.ts";
+import { type CommandTree, flattenCommandTree, getFirstSentence } from "./command-tree.ts";
 
 /**
  * Generates the fish completion script, which can be sourced or installed in a directory on

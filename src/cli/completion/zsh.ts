@@ -1,7 +1,7 @@
-import type { CompletionHint } from "../../base/input/completion-hint.js";
-import { shellQuote } from "../../base/text/shell-words.js";
-import type { CliCommand, FlagSpec } from "../command.js";
-import { type CommandTree, flattenCommandTree, getFirstSentence } from "./command-tree.js";
+import type { CompletionHint } from "../../base/input/completion-hint.ts";
+import { shellQuote } from "../../base/text/shell-words.ts";
+import type { CliCommand, FlagSpec } from "../command.ts";
+import { type CommandTree, flattenCommandTree, getFirstSentence } from "./command-tree.ts";
 
 /**
  * Generates the zsh completion script, which can be sourced or installed as `_PROGRAM` in a

@@ -11,12 +11,12 @@ import {
   utimesSync,
 } from "node:fs";
 import { dirname, join } from "node:path";
-import { isExecutable, trySyscall } from "../../system/paths.js";
+import { isExecutable, trySyscall } from "../../system/paths.ts";
 import {
   isWatchedSubdirectory,
   maxComparedFileBytes,
   maxWatchedFiles,
-} from "./directory-snapshot.js";
+} from "./directory-snapshot.ts";
 
 /**
  * Copies the directory `source` into `root` and returns the path of the copy. The copy is private,

@@ -1,10 +1,10 @@
 import { isUtf8 } from "node:buffer";
 import { lstatSync, readdirSync, type Stats, statfsSync, statSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
-import { OperatorError } from "../../base/errors.js";
-import { getErrnoCode } from "../../base/system-errors.js";
-import { readFileHead } from "../../doctor/host/paths.js";
-import { trySyscall } from "../../system/paths.js";
+import { OperatorError } from "../../base/errors.ts";
+import { getErrnoCode } from "../../base/system-errors.ts";
+import { readFileHead } from "../../doctor/host/paths.ts";
+import { trySyscall } from "../../system/paths.ts";
 
 /** Maximum number of files in a watched directory. */
 export const maxWatchedFiles = 5_000;

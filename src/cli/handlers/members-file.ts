@@ -1,11 +1,11 @@
-import { parseIp } from "../../base/cluster/address.js";
-import type { Member } from "../../base/cluster/member.js";
-import { OperatorError, withErrorPrefix } from "../../base/errors.js";
-import type { WarningCallback } from "../../base/json/ignored-json.js";
-import { warnAboutIgnoredJson } from "../../base/json/ignored-json.js";
-import { isObject, isStringArray } from "../../base/json/json-object.js";
-import { parseFirstJsonValue } from "../../base/json/json-value.js";
-import { readTextFile } from "../../system/files/read-text.js";
+import { parseIp } from "../../base/cluster/address.ts";
+import type { Member } from "../../base/cluster/member.ts";
+import { OperatorError, withErrorPrefix } from "../../base/errors.ts";
+import type { WarningCallback } from "../../base/json/ignored-json.ts";
+import { warnAboutIgnoredJson } from "../../base/json/ignored-json.ts";
+import { isObject, isStringArray } from "../../base/json/json-object.ts";
+import { parseFirstJsonValue } from "../../base/json/json-value.ts";
+import { readTextFile } from "../../system/files/read-text.ts";
 
 const statuses: readonly Member["status"][] = ["alive", "leaving", "left", "failed"];
 

@@ -1,9 +1,9 @@
 import { randomBytes } from "node:crypto";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { Member } from "../../base/cluster/member.js";
-import { getPathKind } from "../../system/paths.js";
-import { createSampleMember } from "./members-file.js";
+import type { Member } from "../../base/cluster/member.ts";
+import { getPathKind } from "../../system/paths.ts";
+import { createSampleMember } from "./members-file.ts";
 
 /** Whether a script executed, glob-expanded or word-split a tag value. */
 export type ShellQuotingFlaws = Readonly<Record<"executed" | "globbed" | "split", boolean>>;

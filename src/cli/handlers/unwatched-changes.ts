@@ -1,11 +1,11 @@
 import { statSync } from "node:fs";
 import { dirname, resolve } from "node:path";
-import { trySyscall } from "../../system/paths.js";
+import { trySyscall } from "../../system/paths.ts";
 import {
   isWatchedSubdirectory,
   maxComparedFileBytes,
   readSmallFile,
-} from "./directory-snapshot.js";
+} from "./directory-snapshot.ts";
 
 /**
  * Files outside the watched directories that the script refers to and that changed while it ran.

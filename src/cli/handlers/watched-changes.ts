@@ -1,8 +1,8 @@
 import { mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
-import { trySyscall } from "../../system/paths.js";
-import type { ChangedFile, DirectorySnapshot } from "./directory-snapshot.js";
+import { trySyscall } from "../../system/paths.ts";
+import type { ChangedFile, DirectorySnapshot } from "./directory-snapshot.ts";
 
 /** A file in a watched directory that changed during the shell injection test. */
 export interface WatchedFileChange {

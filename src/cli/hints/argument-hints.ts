@@ -1,6 +1,6 @@
-import type { CliCommand, ParsedArgs } from "../command.js";
-import { explainPastedDash, getTypedName, isPastedFlag } from "./pasted-dashes.js";
-import { explainUnreadPath } from "./unread-paths.js";
+import type { CliCommand, ParsedArgs } from "../command.ts";
+import { explainPastedDash, getTypedName, isPastedFlag } from "./pasted-dashes.ts";
+import { explainUnreadPath } from "./unread-paths.ts";
 
 export interface ArgumentHints {
   /** At most one line for each positional argument. */

@@ -1,5 +1,5 @@
-import { memberStatuses } from "../../base/cluster/member.js";
-import { escapeControlCharacters } from "../../base/text/escape-controls.js";
+import { memberStatuses } from "../../base/cluster/member.ts";
+import { escapeControlCharacters } from "../../base/text/escape-controls.ts";
 
 /** Matches text without the operators of a regular expression, which can match only itself. */
 const literalPattern = /^[\w ,-]+$/;

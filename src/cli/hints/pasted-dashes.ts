@@ -1,4 +1,4 @@
-import { quoteValue } from "../../base/input/input-mistakes.js";
+import { quoteValue } from "../../base/input/input-mistakes.ts";
 
 /**
  * The characters that word processors, web pages and PDF files substitute for a hyphen. Unicode's

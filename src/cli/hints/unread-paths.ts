@@ -1,6 +1,6 @@
-import { quoteValue } from "../../base/input/input-mistakes.js";
-import { getPathKind, isExecutable } from "../../system/paths.js";
-import type { CliCommand } from "../command.js";
+import { quoteValue } from "../../base/input/input-mistakes.ts";
+import { getPathKind, isExecutable } from "../../system/paths.ts";
+import type { CliCommand } from "../command.ts";
 
 /** A flag that reads a path, which users may pass as a positional argument instead. */
 interface PathFlag {

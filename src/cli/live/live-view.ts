@@ -1,12 +1,12 @@
 import { stripVTControlCharacters } from "node:util";
-import { countOccurrences } from "../../base/collections.js";
-import { pluralize } from "../../base/text/format-text.js";
-import { type Millis, seconds } from "../../base/units.js";
-import { scheduleTimeout } from "../../system/timers.js";
-import type { Terminal, TerminalScreen } from "../command.js";
-import { escapeControlCharacters } from "../output.js";
-import { createColorizer, type TableCell, type TextStyle, truncateToWidth } from "./table.js";
-import { type AgentWatchOptions, type AgentWatchState, watchAgent } from "./watch-agent.js";
+import { countOccurrences } from "../../base/collections.ts";
+import { pluralize } from "../../base/text/format-text.ts";
+import { type Millis, seconds } from "../../base/units.ts";
+import { scheduleTimeout } from "../../system/timers.ts";
+import type { Terminal, TerminalScreen } from "../command.ts";
+import { escapeControlCharacters } from "../output.ts";
+import { createColorizer, type TableCell, type TextStyle, truncateToWidth } from "./table.ts";
+import { type AgentWatchOptions, type AgentWatchState, watchAgent } from "./watch-agent.ts";
 
 /** One frame of a live view. Its lines contain no control sequences other than colours. */
 export interface ScreenFrame {

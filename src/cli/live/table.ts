@@ -1,5 +1,5 @@
 import { styleText } from "node:util";
-import { countCodePoints, padCell } from "../output.js";
+import { countCodePoints, padCell } from "../output.ts";
 
 export type TextStyle = "bold" | "dim" | "red" | "green" | "yellow";
 

@@ -1,12 +1,12 @@
-import { memberEventKinds } from "../../base/cluster/member.js";
+import { memberEventKinds } from "../../base/cluster/member.ts";
 import {
   asOperatorErrorOrRethrow,
   OperatorError,
   type OperatorErrorCode,
-} from "../../base/errors.js";
-import type { Millis } from "../../base/units.js";
-import type { RpcClient } from "../../rpc/client.js";
-import { resolvesWithin } from "../../system/timers.js";
+} from "../../base/errors.ts";
+import type { Millis } from "../../base/units.ts";
+import type { RpcClient } from "../../rpc/client.ts";
+import { resolvesWithin } from "../../system/timers.ts";
 
 /** The connection state of a {@link watchAgent} call and the latest value that it read. */
 export type AgentWatchState<T> =

@@ -1,20 +1,20 @@
-import { asOperatorErrorOrRethrow } from "../../base/errors.js";
-import { pluralize } from "../../base/text/format-text.js";
-import type { MemberListDifference } from "../../observe/view/view-query.js";
-import type { ParsedArgs, Terminal } from "../command.js";
-import { printErrorAdvice } from "../error-advice.js";
+import { asOperatorErrorOrRethrow } from "../../base/errors.ts";
+import { pluralize } from "../../base/text/format-text.ts";
+import type { MemberListDifference } from "../../observe/view/view-query.ts";
+import type { ParsedArgs, Terminal } from "../command.ts";
+import { printErrorAdvice } from "../error-advice.ts";
 import {
   escapeControlCharacters,
   escapeControlsAndWhitespace,
   formatColumns,
   formatGoJson,
-} from "../output.js";
-import { withAgentConnection } from "../rpc-options.js";
+} from "../output.ts";
+import { withAgentConnection } from "../rpc-options.ts";
 import {
   compareClusterMemberLists,
   type DivergentMemberList,
   type MemberListComparison,
-} from "./agreement.js";
+} from "./agreement.ts";
 
 /** Maximum number of differences to print per view. The JSON output includes all of them. */
 const maxShownDifferences = 20;

@@ -1,8 +1,8 @@
-import { formatAddress } from "../../base/cluster/address.js";
-import type { Member } from "../../base/cluster/member.js";
-import { groupBy } from "../../base/collections.js";
-import { compareStrings } from "../../base/text/compare-strings.js";
-import { getMemberBucket, MemberListDigest } from "../../observe/view/view-digest.js";
+import { formatAddress } from "../../base/cluster/address.ts";
+import type { Member } from "../../base/cluster/member.ts";
+import { groupBy } from "../../base/collections.ts";
+import { compareStrings } from "../../base/text/compare-strings.ts";
+import { getMemberBucket, MemberListDigest } from "../../observe/view/view-digest.ts";
 import {
   encodeMemberListRequest,
   findMemberListDifferences,
@@ -14,15 +14,15 @@ import {
   parseBucketDigestsResponse,
   parseMemberListDigestResponse,
   parseMemberListPageResponse,
-} from "../../observe/view/view-query.js";
-import type { RpcClient } from "../../rpc/client.js";
-import type { QueryRequest } from "../../rpc/query-members.js";
+} from "../../observe/view/view-query.ts";
+import type { RpcClient } from "../../rpc/client.ts";
+import type { QueryRequest } from "../../rpc/query-members.ts";
 import {
   fetchGossipMembers,
   fetchNodeName,
   getAliveMemberNames,
   sendBuiltinQuery,
-} from "../rpc-requests.js";
+} from "../rpc-requests.ts";
 
 /**
  * The result of comparing every member's member list with the local agent's. The field names are

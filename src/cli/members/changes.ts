@@ -1,6 +1,6 @@
-import { formatAddress } from "../../base/cluster/address.js";
-import type { Member } from "../../base/cluster/member.js";
-import { sortEntriesByKey } from "../../base/text/compare-strings.js";
+import { formatAddress } from "../../base/cluster/address.ts";
+import type { Member } from "../../base/cluster/member.ts";
+import { sortEntriesByKey } from "../../base/text/compare-strings.ts";
 
 /** The change to one member between two member lists. */
 export interface MemberListChange {

@@ -1,15 +1,15 @@
 import type { LiquidError } from "liquidjs";
-import { formatAddress, formatIp } from "../../base/cluster/address.js";
-import type { Member } from "../../base/cluster/member.js";
-import { countOccurrences } from "../../base/collections.js";
-import { getErrorMessage, OperatorError, withErrorPrefix } from "../../base/errors.js";
-import { stripLiquidPosition } from "../../base/input/liquid-errors.js";
-import { sortEntriesByKey } from "../../base/text/compare-strings.js";
-import { isHostLabel, maxDnsNameLength } from "../../base/text/dns-name.js";
-import { shellQuote } from "../../base/text/shell-words.js";
-import { readTextFile } from "../../system/files/read-text.js";
-import type { ParsedArgs } from "../command.js";
-import { escapeControlCharacters, escapeJsonCharacter, toSortedObject } from "../output.js";
+import { formatAddress, formatIp } from "../../base/cluster/address.ts";
+import type { Member } from "../../base/cluster/member.ts";
+import { countOccurrences } from "../../base/collections.ts";
+import { getErrorMessage, OperatorError, withErrorPrefix } from "../../base/errors.ts";
+import { stripLiquidPosition } from "../../base/input/liquid-errors.ts";
+import { sortEntriesByKey } from "../../base/text/compare-strings.ts";
+import { isHostLabel, maxDnsNameLength } from "../../base/text/dns-name.ts";
+import { shellQuote } from "../../base/text/shell-words.ts";
+import { readTextFile } from "../../system/files/read-text.ts";
+import type { ParsedArgs } from "../command.ts";
+import { escapeControlCharacters, escapeJsonCharacter, toSortedObject } from "../output.ts";
 
 export interface FormattedMembers {
   readonly text: string;

@@ -1,30 +1,30 @@
-import type { Member } from "../../base/cluster/member.js";
-import { type Millis, seconds } from "../../base/units.js";
-import type { MemberFilter } from "../../rpc/api.js";
-import type { ParsedArgs, Terminal, TerminalScreen } from "../command.js";
+import type { Member } from "../../base/cluster/member.ts";
+import { type Millis, seconds } from "../../base/units.ts";
+import type { MemberFilter } from "../../rpc/api.ts";
+import type { ParsedArgs, Terminal, TerminalScreen } from "../command.ts";
 import {
   compareMemberStatusSeverity,
   createStatusCell,
   formatMemberStatusCounts,
   runLiveView,
   type ScreenFrame,
-} from "../live/live-view.js";
-import { createColorizer, renderTable, type TableCell, truncateToWidth } from "../live/table.js";
-import { type AgentWatchOptions, type AgentWatchState, watchAgent } from "../live/watch-agent.js";
+} from "../live/live-view.ts";
+import { createColorizer, renderTable, type TableCell, truncateToWidth } from "../live/table.ts";
+import { type AgentWatchOptions, type AgentWatchState, watchAgent } from "../live/watch-agent.ts";
 import {
   escapeControlCharacters,
   escapeControlsAndWhitespace,
   formatTimestamp,
-} from "../output.js";
-import { connectAgentFromFlags, waitForInterrupt } from "../rpc-options.js";
-import { diffMemberLists } from "./changes.js";
+} from "../output.ts";
+import { connectAgentFromFlags, waitForInterrupt } from "../rpc-options.ts";
+import { diffMemberLists } from "./changes.ts";
 import {
   fetchMemberListing,
   formatMembersText,
   type MemberListing,
   toMemberJson,
   toMemberRow,
-} from "./list.js";
+} from "./list.ts";
 
 /**
  * Interval at which members are polled. Polling is needed because agents deliver events up to 3 s

@@ -1,20 +1,20 @@
-import { sortEntriesByKey } from "../../base/text/compare-strings.js";
-import type { Millis } from "../../base/units.js";
-import type { WallTime } from "../../observe/event-history.js";
+import { sortEntriesByKey } from "../../base/text/compare-strings.ts";
+import type { Millis } from "../../base/units.ts";
+import type { WallTime } from "../../observe/event-history.ts";
 import {
   type MemberReport,
   maxMemberReportPages,
   memberReportQueryName,
-} from "../../observe/why/member-report.js";
+} from "../../observe/why/member-report.ts";
 import {
   buildMemberReport,
   parseWhyResponse,
   whyCompressionDictionary,
-} from "../../observe/why/response.js";
-import type { WhyReportItem } from "../../observe/why/select-report-items.js";
-import type { RpcClient } from "../../rpc/client.js";
-import { decompressJson } from "../../rpc/compressed-json.js";
-import { queryMembers } from "../../rpc/query-members.js";
+} from "../../observe/why/response.ts";
+import type { WhyReportItem } from "../../observe/why/select-report-items.ts";
+import type { RpcClient } from "../../rpc/client.ts";
+import { decompressJson } from "../../rpc/compressed-json.ts";
+import { queryMembers } from "../../rpc/query-members.ts";
 
 /** The reports that members returned, and the members that returned none. */
 export interface MemberHistoryResponses {

@@ -1,6 +1,6 @@
-import { interruptedDrainCause, interruptedDrainRemedy } from "../../observe/interrupted-drain.js";
-import type { Diagnosis } from "../../observe/why/diagnosis.js";
-import type { MemberExplanation } from "../../observe/why/explain.js";
+import { interruptedDrainCause, interruptedDrainRemedy } from "../../observe/interrupted-drain.ts";
+import type { Diagnosis } from "../../observe/why/diagnosis.ts";
+import type { MemberExplanation } from "../../observe/why/explain.ts";
 
 /**
  * What a killed agent can look like. Its address may vanish with its container or pass to another,

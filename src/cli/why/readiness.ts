@@ -1,4 +1,4 @@
-import type { MemberReadiness } from "../../base/cluster/readiness.js";
+import type { MemberReadiness } from "../../base/cluster/readiness.ts";
 
 /** Describes why the member `name` is not ready, and where to look next. */
 export function explainReadiness(

@@ -1,5 +1,5 @@
-import { undrainedDescription } from "../../base/cluster/departure.js";
-import type { MemberExplanation } from "../../observe/why/explain.js";
+import { undrainedDescription } from "../../base/cluster/departure.ts";
+import type { MemberExplanation } from "../../observe/why/explain.ts";
 
 /** Describes the departure of the member `name`, which has not drained, and where to look next. */
 export function explainUndrained(name: string): {

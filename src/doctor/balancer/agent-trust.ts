@@ -1,9 +1,9 @@
-import type { AgentDiagnosticInfo } from "../../observe/agent-setup.js";
-import { listProcessTreeListeners } from "../../system/network/listening-sockets.js";
-import { parseSocketTable, readSocketTable, tcpStates } from "../../system/network/socket-table.js";
-import { sharesRootDirectory } from "../../system/processes/namespaces.js";
-import { isTrustedUser } from "../../system/processes/trust.js";
-import type { ProxyTaskContext } from "./proxy-task-context.js";
+import type { AgentDiagnosticInfo } from "../../observe/agent-setup.ts";
+import { listProcessTreeListeners } from "../../system/network/listening-sockets.ts";
+import { parseSocketTable, readSocketTable, tcpStates } from "../../system/network/socket-table.ts";
+import { sharesRootDirectory } from "../../system/processes/namespaces.ts";
+import { isTrustedUser } from "../../system/processes/trust.ts";
+import type { ProxyTaskContext } from "./proxy-task-context.ts";
 
 /**
  * Whether the agent runs on this machine with the same root file system. The PID alone is not

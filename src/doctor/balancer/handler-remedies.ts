@@ -1,11 +1,11 @@
 import { dirname, isAbsolute } from "node:path";
-import { getPathKind } from "../../system/paths.js";
-import { toAbsolutePath } from "../../system/working-directory.js";
-import { quotePath, type RemediationStep } from "../finding.js";
-import { readHandlerSources } from "../handlers/handlers.js";
-import type { ConfigSource } from "./config-sources.js";
-import type { ProxyCheckContext } from "./proxy-inspection.js";
-import type { ProxyTaskContext } from "./proxy-task-context.js";
+import { getPathKind } from "../../system/paths.ts";
+import { toAbsolutePath } from "../../system/working-directory.ts";
+import { quotePath, type RemediationStep } from "../finding.ts";
+import { readHandlerSources } from "../handlers/handlers.ts";
+import type { ConfigSource } from "./config-sources.ts";
+import type { ProxyCheckContext } from "./proxy-inspection.ts";
+import type { ProxyTaskContext } from "./proxy-task-context.ts";
 
 type ProxyRemedies = Pick<ProxyCheckContext, "emptyRemedy" | "reloadRemedy" | "startRemedy">;
 

@@ -1,7 +1,7 @@
-import { formatHostPort, formatIp } from "../../base/cluster/address.js";
-import { getMemberServiceState, type Member } from "../../base/cluster/member.js";
-import { countOccurrences } from "../../base/collections.js";
-import { shellQuoteIfNeeded } from "../../base/text/shell-words.js";
+import { formatHostPort, formatIp } from "../../base/cluster/address.ts";
+import { getMemberServiceState, type Member } from "../../base/cluster/member.ts";
+import { countOccurrences } from "../../base/collections.ts";
+import { shellQuoteIfNeeded } from "../../base/text/shell-words.ts";
 import {
   createHostRemediationStep,
   type Finding,
@@ -10,10 +10,10 @@ import {
   formatNameList,
   quotePositionalArgument,
   type RemediationStep,
-} from "../finding.js";
-import { quoteBundledFilePath } from "../host/paths.js";
-import { readHandlerPoolStatus } from "./handler-pool.js";
-import type { ProxyTaskContext } from "./proxy-task-context.js";
+} from "../finding.ts";
+import { quoteBundledFilePath } from "../host/paths.ts";
+import { readHandlerPoolStatus } from "./handler-pool.ts";
+import type { ProxyTaskContext } from "./proxy-task-context.ts";
 
 /**
  * Checks that a handler-managed HAProxy config lists the alive members. There is no such check for

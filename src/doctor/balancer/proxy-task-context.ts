@@ -1,8 +1,8 @@
-import type { Environment } from "../../system/processes/process-group.js";
-import type { AgentConnection } from "../cluster/agent-connection.js";
-import type { ConfiguredHandler } from "../handlers/handlers.js";
-import type { ExecutionEnvironment } from "../host/programs.js";
-import type { DoctorOptions } from "../options.js";
+import type { Environment } from "../../system/processes/process-group.ts";
+import type { AgentConnection } from "../cluster/agent-connection.ts";
+import type { ConfiguredHandler } from "../handlers/handlers.ts";
+import type { ExecutionEnvironment } from "../host/programs.ts";
+import type { DoctorOptions } from "../options.ts";
 
 /** Inputs of the proxy checks. The working directory and PATH are those of the agent. */
 export interface ProxyTaskContext extends DoctorOptions, ExecutionEnvironment {

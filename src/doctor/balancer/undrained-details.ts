@@ -1,6 +1,6 @@
-import { undrainedDescription } from "../../base/cluster/departure.js";
-import { formatTruncatedList } from "../../base/text/format-text.js";
-import { type FindingDetails, quotePositionalArgument } from "../finding.js";
+import { undrainedDescription } from "../../base/cluster/departure.ts";
+import { formatTruncatedList } from "../../base/text/format-text.ts";
+import { type FindingDetails, quotePositionalArgument } from "../finding.ts";
 
 /** Returns the cause and remedy for members that left without draining. */
 export function createUndrainedDetails(names: readonly string[]): FindingDetails {

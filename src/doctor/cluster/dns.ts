@@ -1,6 +1,6 @@
 import { lookup } from "node:dns/promises";
-import type { Resolution } from "../../observe/resolution.js";
-import { type Finding, FindingCollector } from "../finding.js";
+import type { Resolution } from "../../observe/resolution.ts";
+import { type Finding, FindingCollector } from "../finding.ts";
 
 /** Resolves a name through the system resolver. The trailing dot disables search domains. */
 async function systemLookup(name: string): Promise<readonly string[]> {

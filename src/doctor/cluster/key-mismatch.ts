@@ -1,5 +1,5 @@
-import type { Reachability } from "../../observe/reachability.js";
-import type { FindingDetails, RemediationStep } from "../finding.js";
+import type { Reachability } from "../../observe/reachability.ts";
+import type { FindingDetails, RemediationStep } from "../finding.ts";
 
 const keyRemedy: readonly RemediationStep[] = [
   (gossipd) => `compare the keys on both hosts: ${gossipd("keys")} -list`,

@@ -1,7 +1,7 @@
-import { formatAddress, formatIp } from "../../base/cluster/address.js";
-import type { Member } from "../../base/cluster/member.js";
-import { type Finding, FindingCollector } from "../finding.js";
-import { listLocalIps } from "../host/ports.js";
+import { formatAddress, formatIp } from "../../base/cluster/address.ts";
+import type { Member } from "../../base/cluster/member.ts";
+import { type Finding, FindingCollector } from "../finding.ts";
+import { listLocalIps } from "../host/ports.ts";
 
 /** Whether an IP address, with or without a port, is a loopback address. */
 export function isLoopbackHost(text: string): boolean {

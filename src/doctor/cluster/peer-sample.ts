@@ -1,16 +1,16 @@
-import type { Member } from "../../base/cluster/member.js";
-import { pluralize } from "../../base/text/format-text.js";
-import type { Reachability } from "../../observe/reachability.js";
+import type { Member } from "../../base/cluster/member.ts";
+import { pluralize } from "../../base/text/format-text.ts";
+import type { Reachability } from "../../observe/reachability.ts";
 import {
   createHostRemediationStep,
   type Finding,
   FindingCollector,
   formatNameList,
   type RemediationStep,
-} from "../finding.js";
-import type { PeerDiagnosticsClient, ReachabilityResponses } from "../peer-client.js";
-import { ignoredPingsDetails, isIgnoringPings, keyMismatchDetails } from "./key-mismatch.js";
-import { suggestPublishing } from "./nat.js";
+} from "../finding.ts";
+import type { PeerDiagnosticsClient, ReachabilityResponses } from "../peer-client.ts";
+import { ignoredPingsDetails, isIgnoringPings, keyMismatchDetails } from "./key-mismatch.ts";
+import { suggestPublishing } from "./nat.ts";
 
 /** Maximum number of peers to query. A small sample is enough to reveal network problems. */
 const maxQueriedPeers = 16;

@@ -1,6 +1,6 @@
-import { formatTruncatedList } from "../../base/text/format-text.js";
-import type { AgentDiagnosticInfo } from "../../observe/agent-setup.js";
-import { type Finding, FindingCollector } from "../finding.js";
+import { formatTruncatedList } from "../../base/text/format-text.ts";
+import type { AgentDiagnosticInfo } from "../../observe/agent-setup.ts";
+import { type Finding, FindingCollector } from "../finding.ts";
 
 /** Reports the public hosts that have tried to gossip with an agent that has no enforced key. */
 export function checkRefusedSources(

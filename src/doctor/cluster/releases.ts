@@ -1,6 +1,6 @@
-import { compareStrings, sortEntriesByKey } from "../../base/text/compare-strings.js";
-import { formatTruncatedList, pluralize } from "../../base/text/format-text.js";
-import { type Finding, FindingCollector } from "../finding.js";
+import { compareStrings, sortEntriesByKey } from "../../base/text/compare-strings.ts";
+import { formatTruncatedList, pluralize } from "../../base/text/format-text.ts";
+import { type Finding, FindingCollector } from "../finding.ts";
 
 /** The release of each gossipd agent that has responded, or undefined if it is too old to name it. */
 export type MemberReleases = ReadonlyMap<string, string | undefined>;

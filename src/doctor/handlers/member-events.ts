@@ -1,7 +1,7 @@
-import { getMemberServiceState, type Member } from "../../base/cluster/member.js";
-import { shellQuoteIfNeeded } from "../../base/text/shell-words.js";
-import { type Finding, FindingCollector, formatNameList } from "../finding.js";
-import type { ConfiguredHandler } from "./handlers.js";
+import { getMemberServiceState, type Member } from "../../base/cluster/member.ts";
+import { shellQuoteIfNeeded } from "../../base/text/shell-words.ts";
+import { type Finding, FindingCollector, formatNameList } from "../finding.ts";
+import type { ConfiguredHandler } from "./handlers.ts";
 
 /** Finds the changes that join and leave handlers miss if the agent has no `-handler-pool`. */
 export function checkMemberEventCoverage(

@@ -1,5 +1,5 @@
 import { basename } from "node:path";
-import { shells } from "../host/shell-syntax.js";
+import { shells } from "../host/shell-syntax.ts";
 
 /** The options of an interpreter that determine which argument is the script. */
 interface InterpreterOptions {

@@ -1,13 +1,13 @@
 import { isIPv6 } from "node:net";
-import { parseIp } from "../../base/cluster/address.js";
-import { isRoutableIp } from "../../base/cluster/ip-ranges.js";
-import { runIgnoringOperatorError } from "../../base/errors.js";
-import type { AddressFamily } from "../../observe/reachability.js";
+import { parseIp } from "../../base/cluster/address.ts";
+import { isRoutableIp } from "../../base/cluster/ip-ranges.ts";
+import { runIgnoringOperatorError } from "../../base/errors.ts";
+import type { AddressFamily } from "../../observe/reachability.ts";
 import {
   getPortListenStatus,
   type ListeningSocket,
-} from "../../system/network/listening-sockets.js";
-import { listLocalIps } from "./ports.js";
+} from "../../system/network/listening-sockets.ts";
+import { listLocalIps } from "./ports.ts";
 
 export function getAddressFamily(ip: string): AddressFamily {
   return isIPv6(ip) ? "IPv6" : "IPv4";

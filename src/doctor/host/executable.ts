@@ -1,11 +1,11 @@
 import { basename, dirname, isAbsolute } from "node:path";
-import { shellQuoteIfNeeded } from "../../base/text/shell-words.js";
-import { findInPath, getPathKind, isExecutable } from "../../system/paths.js";
-import { type Finding, quotePath } from "../finding.js";
-import { explainMissingPath, findNearbyFile, findSimilarPath, readFileHead } from "./paths.js";
-import { readElfInterpreter } from "./programs.js";
-import { extractCodeLines } from "./shell-lines.js";
-import { type CheckedProgram, checkShellSyntax, shells } from "./shell-syntax.js";
+import { shellQuoteIfNeeded } from "../../base/text/shell-words.ts";
+import { findInPath, getPathKind, isExecutable } from "../../system/paths.ts";
+import { type Finding, quotePath } from "../finding.ts";
+import { explainMissingPath, findNearbyFile, findSimilarPath, readFileHead } from "./paths.ts";
+import { readElfInterpreter } from "./programs.ts";
+import { extractCodeLines } from "./shell-lines.ts";
+import { type CheckedProgram, checkShellSyntax, shells } from "./shell-syntax.ts";
 
 /** The summary of the finding for a file without the execute permission. */
 export const notExecutableSummary = "not executable";

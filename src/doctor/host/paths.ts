@@ -1,14 +1,14 @@
 import { constants, type Dirent, openSync, readdirSync, readSync, statSync } from "node:fs";
 import { basename, dirname, isAbsolute, join } from "node:path";
-import { findClosestMatch } from "../../base/input/suggest.js";
+import { findClosestMatch } from "../../base/input/suggest.ts";
 import {
   fileTooLargeError,
   maxProxyConfigBytes,
   withFileDescriptor,
-} from "../../system/files/read-text.js";
-import { findPackageRoot } from "../../system/package-root.js";
-import { canAccess, getPathKind, trySyscall } from "../../system/paths.js";
-import { type FindingCollector, quotePath } from "../finding.js";
+} from "../../system/files/read-text.ts";
+import { findPackageRoot } from "../../system/package-root.ts";
+import { canAccess, getPathKind, trySyscall } from "../../system/paths.ts";
+import { type FindingCollector, quotePath } from "../finding.ts";
 
 export function resolvePathIn(directory: string, path: string): string {
   return isAbsolute(path) ? path : join(directory, path);

@@ -1,14 +1,14 @@
 import { createSocket } from "node:dgram";
-import { formatHostPort } from "../../base/cluster/address.js";
+import { formatHostPort } from "../../base/cluster/address.ts";
 import {
   filterListenersByIp,
   findSocketOwner,
   readListeningSockets,
   tryListen,
-} from "../../system/network/listening-sockets.js";
-import { readInterfaces } from "../../system/network/network-interfaces.js";
-import { nodePath } from "../../system/subprocess/private-runtime.js";
-import { type Finding, FindingCollector, quotePath } from "../finding.js";
+} from "../../system/network/listening-sockets.ts";
+import { readInterfaces } from "../../system/network/network-interfaces.ts";
+import { nodePath } from "../../system/subprocess/private-runtime.ts";
+import { type Finding, FindingCollector, quotePath } from "../finding.ts";
 
 export interface HostPort {
   readonly host: string;

@@ -1,7 +1,7 @@
 import { dirname } from "node:path";
-import { findInPath, getPathKind } from "../../system/paths.js";
-import { type FindingCollector, quotePath } from "../finding.js";
-import { explainMissingPath } from "./paths.js";
+import { findInPath, getPathKind } from "../../system/paths.ts";
+import { type FindingCollector, quotePath } from "../finding.ts";
+import { explainMissingPath } from "./paths.ts";
 
 /** The working directory and PATH with which a command runs. */
 export interface ExecutionEnvironment {

@@ -1,5 +1,5 @@
-import type { Member, MemberEventKind } from "../../base/cluster/member.js";
-import type { PoolServer } from "../../base/cluster/pool-handlers.js";
+import type { Member, MemberEventKind } from "../../base/cluster/member.ts";
+import type { PoolServer } from "../../base/cluster/pool-handlers.ts";
 
 /** A departure is a leave, a failure or a reap. */
 export type ChangeType = "departure" | "join" | "update";

@@ -1,11 +1,11 @@
-import type { Member } from "../../base/cluster/member.js";
-import type { Instant, Millis } from "../../base/units.js";
-import type { HandlerEvent } from "../script/handler-input.js";
-import type { Batch, ChangeBatch, ChangeDelivery, Delivery, RetryBatch } from "./delivery.js";
-import type { Handler } from "./handler.js";
-import type { HandlerSet } from "./handler-set.js";
-import type { Backlog } from "./queue/backlog.js";
-import type { CompletedRun, HandlerDeps } from "./script-runner.js";
+import type { Member } from "../../base/cluster/member.ts";
+import type { Instant, Millis } from "../../base/units.ts";
+import type { HandlerEvent } from "../script/handler-input.ts";
+import type { Batch, ChangeBatch, ChangeDelivery, Delivery, RetryBatch } from "./delivery.ts";
+import type { Handler } from "./handler.ts";
+import type { HandlerSet } from "./handler-set.ts";
+import type { Backlog } from "./queue/backlog.ts";
+import type { CompletedRun, HandlerDeps } from "./script-runner.ts";
 
 /** The state that the sources and the scheduler share. */
 export interface DispatchContext extends HandlerDeps {

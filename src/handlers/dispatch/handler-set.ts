@@ -1,5 +1,5 @@
-import { groupBy } from "../../base/collections.js";
-import { type Handler, type HandlerGroup, isStateHandler } from "./handler.js";
+import { groupBy } from "../../base/collections.ts";
+import { type Handler, type HandlerGroup, isStateHandler } from "./handler.ts";
 import {
   type AnyHandlerSpec,
   type ConfiguredScript,
@@ -11,7 +11,7 @@ import {
   listConfiguredScripts,
   matchesEventFilter,
   matchesJoinLeaveAndFailedEvents,
-} from "./handler-spec.js";
+} from "./handler-spec.ts";
 
 type MutableHandler = { -readonly [Field in keyof Handler]: Handler[Field] };
 

@@ -1,5 +1,5 @@
-import { type Millis, seconds } from "../../base/units.js";
-import { resolvesWithin, type TimeoutScheduler } from "../../system/timers.js";
+import { type Millis, seconds } from "../../base/units.ts";
+import { resolvesWithin, type TimeoutScheduler } from "../../system/timers.ts";
 
 /** Maximum time for which one stall of a disk delays scripts. */
 const maxRecordWait: Millis = seconds(1);

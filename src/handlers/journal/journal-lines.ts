@@ -1,10 +1,10 @@
-import { formatIp, parseIp } from "../../base/cluster/address.js";
-import type { Member } from "../../base/cluster/member.js";
-import { isNonNegativeInteger, tryParseJsonObject } from "../../base/json/json-object.js";
-import * as json from "../../base/json/json-schema.js";
-import type { LogFields } from "../../base/log.js";
-import { finishedRunResults, runCauseSchema } from "../../observe/handler-run.js";
-import { type HandlerRunOutcome, maxDepartedMembersPerRun, type RunRecord } from "./run-record.js";
+import { formatIp, parseIp } from "../../base/cluster/address.ts";
+import type { Member } from "../../base/cluster/member.ts";
+import { isNonNegativeInteger, tryParseJsonObject } from "../../base/json/json-object.ts";
+import * as json from "../../base/json/json-schema.ts";
+import type { LogFields } from "../../base/log.ts";
+import { finishedRunResults, runCauseSchema } from "../../observe/handler-run.ts";
+import { type HandlerRunOutcome, maxDepartedMembersPerRun, type RunRecord } from "./run-record.ts";
 
 /** A parsed line of the journal file. */
 export type JournalLine =

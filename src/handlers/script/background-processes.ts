@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import type { BackgroundWork } from "../../base/cluster/pool-handlers.js";
-import { type Millis, maxTimerDelay } from "../../base/units.js";
-import type { Subprocess } from "../../system/subprocess/subprocess.js";
+import type { BackgroundWork } from "../../base/cluster/pool-handlers.ts";
+import { type Millis, maxTimerDelay } from "../../base/units.ts";
+import type { Subprocess } from "../../system/subprocess/subprocess.ts";
 
 /** The first interval between two searches for a listener. It grows, because each reads all of /proc. */
 const firstPollInterval: Millis = 200;

@@ -1,6 +1,6 @@
-import { weakMemoize } from "../../base/collections.js";
-import { fmix32 } from "../../base/random.js";
-import { compareByName, sortEntriesByKey } from "../../base/text/compare-strings.js";
+import { weakMemoize } from "../../base/collections.ts";
+import { fmix32 } from "../../base/random.ts";
+import { compareByName, sortEntriesByKey } from "../../base/text/compare-strings.ts";
 
 /** The fields of a member on which all agents should agree. */
 export interface MemberDigestEntry {

@@ -1,14 +1,14 @@
-import { tryParseJsonObject } from "../../base/json/json-object.js";
-import * as json from "../../base/json/json-schema.js";
-import { compareStrings, sortEntriesByKey } from "../../base/text/compare-strings.js";
-import { utf8Length } from "../../base/text/utf8-length.js";
+import { tryParseJsonObject } from "../../base/json/json-object.ts";
+import * as json from "../../base/json/json-schema.ts";
+import { compareStrings, sortEntriesByKey } from "../../base/text/compare-strings.ts";
+import { utf8Length } from "../../base/text/utf8-length.ts";
 import {
   computeTagsDigest,
   isAliveOrLeaving,
   type MemberDigestEntry,
   type MemberListDigest,
   memberListBucketCount,
-} from "./view-digest.js";
+} from "./view-digest.ts";
 
 /**
  * Name of the query that gossipd agents use to compare their member lists. Serf agents do not

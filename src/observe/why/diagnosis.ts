@@ -1,6 +1,6 @@
-import type { Millis } from "../../base/units.js";
-import type { WallTime } from "../event-history.js";
-import type { IncidentEvidence } from "./evidence.js";
+import type { Millis } from "../../base/units.ts";
+import type { WallTime } from "../event-history.ts";
+import type { IncidentEvidence } from "./evidence.ts";
 
 /** The diagnosed cause of an incident. */
 type CauseName =

@@ -1,10 +1,10 @@
-import { memberEventKinds } from "../../base/cluster/member.js";
-import { memberReadinessKinds, readinessLabels } from "../../base/cluster/readiness.js";
-import * as json from "../../base/json/json-schema.js";
-import { pluralize } from "../../base/text/format-text.js";
-import { type AgentEvent, type AgentEventOfKind, maxMemberNamesPerEvent } from "../agent-event.js";
-import type { ExplanationFormatter } from "./diagnosis.js";
-import { eventAgeSchema as time } from "./member-report.js";
+import { memberEventKinds } from "../../base/cluster/member.ts";
+import { memberReadinessKinds, readinessLabels } from "../../base/cluster/readiness.ts";
+import * as json from "../../base/json/json-schema.ts";
+import { pluralize } from "../../base/text/format-text.ts";
+import { type AgentEvent, type AgentEventOfKind, maxMemberNamesPerEvent } from "../agent-event.ts";
+import type { ExplanationFormatter } from "./diagnosis.ts";
+import { eventAgeSchema as time } from "./member-report.ts";
 
 /** Maximum length of a string field. An event with a longer one is rejected. */
 const maxStringLength = 256;

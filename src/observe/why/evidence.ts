@@ -1,15 +1,15 @@
-import type { Millis } from "../../base/units.js";
-import type { ProbeTimeoutObservation } from "../../swim/observation.js";
-import type { AgentEvent } from "../agent-event.js";
-import type { WallTime } from "../event-history.js";
-import { getEventStartTime, type Incident } from "./incident.js";
+import type { Millis } from "../../base/units.ts";
+import type { ProbeTimeoutObservation } from "../../swim/observation.ts";
+import type { AgentEvent } from "../agent-event.ts";
+import type { WallTime } from "../event-history.ts";
+import { getEventStartTime, type Incident } from "./incident.ts";
 import {
   getReportedEvents,
   getReporterNames,
   type MemberReport,
   type PeerFailure,
   type ReportedEvent,
-} from "./member-report.js";
+} from "./member-report.ts";
 
 /**
  * Maximum time between an incident and another member's failure for the two to be treated as

@@ -5,38 +5,38 @@ import {
   diagnoseNameConflict,
   diagnoseRestart,
   diagnoseRestartAtNewAddress,
-} from "./causes/lifecycle.js";
+} from "./causes/lifecycle.ts";
 import {
   diagnoseHostDown,
   diagnoseInboundLoss,
   diagnoseIsolation,
   diagnoseOutboundLoss,
   diagnosePartition,
-} from "./causes/network.js";
+} from "./causes/network.ts";
 import {
   diagnoseLossyPaths,
   diagnosePairwiseLoss,
   diagnoseRefutedSuspicion,
   diagnoseUdpBlocked,
   diagnoseUnhealthyProber,
-} from "./causes/paths.js";
+} from "./causes/paths.ts";
 import {
   diagnoseCrash,
   diagnoseForeignListener,
   diagnoseProcessDown,
   diagnoseSlowAcks,
   diagnoseStall,
-} from "./causes/process.js";
+} from "./causes/process.ts";
 import type {
   Diagnosis,
   DiagnosisRule,
   DiagnosisRuleResult,
   ExplanationFormatter,
-} from "./diagnosis.js";
-import { IncidentEvidence } from "./evidence.js";
-import { findIncidents, type Incident, splitAfterLastReturn, splitBeforeLoss } from "./incident.js";
-import type { MemberReport } from "./member-report.js";
-import { buildTimeline, type TimelineRow } from "./timeline.js";
+} from "./diagnosis.ts";
+import { IncidentEvidence } from "./evidence.ts";
+import { findIncidents, type Incident, splitAfterLastReturn, splitBeforeLoss } from "./incident.ts";
+import type { MemberReport } from "./member-report.ts";
+import { buildTimeline, type TimelineRow } from "./timeline.ts";
 
 /**
  * Rules that explain why a member left or failed. The first match wins, so rules based on direct

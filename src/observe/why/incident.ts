@@ -1,13 +1,13 @@
-import type { Millis } from "../../base/units.js";
-import type { AgentEvent } from "../agent-event.js";
-import type { WallTime } from "../event-history.js";
+import type { Millis } from "../../base/units.ts";
+import type { AgentEvent } from "../agent-event.ts";
+import type { WallTime } from "../event-history.ts";
 import {
   countEventOccurrences,
   getReportedEvents,
   type MemberReport,
   type MergedHistoryEntry,
   type ReportedEvent,
-} from "./member-report.js";
+} from "./member-report.ts";
 
 /** A period in which one member showed symptoms of failure, from the first symptom to the last. */
 export interface Incident {

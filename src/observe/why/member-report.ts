@@ -1,7 +1,7 @@
-import * as json from "../../base/json/json-schema.js";
-import type { Millis } from "../../base/units.js";
-import type { AgentEvent, AgentEventOfKind } from "../agent-event.js";
-import type { EventHistoryEntry, RttSample, WallTime } from "../event-history.js";
+import * as json from "../../base/json/json-schema.ts";
+import type { Millis } from "../../base/units.ts";
+import type { AgentEvent, AgentEventOfKind } from "../agent-event.ts";
+import type { EventHistoryEntry, RttSample, WallTime } from "../event-history.ts";
 
 /**
  * Name of the query that `gossipd why` uses to collect every member's observations of one member.

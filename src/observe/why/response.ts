@@ -1,16 +1,16 @@
-import { isObject } from "../../base/json/json-object.js";
-import * as json from "../../base/json/json-schema.js";
-import type { Millis } from "../../base/units.js";
-import type { RttSample, WallTime } from "../event-history.js";
-import { parseAgentEvent } from "./event-descriptors.js";
+import { isObject } from "../../base/json/json-object.ts";
+import * as json from "../../base/json/json-schema.ts";
+import type { Millis } from "../../base/units.ts";
+import type { RttSample, WallTime } from "../event-history.ts";
+import { parseAgentEvent } from "./event-descriptors.ts";
 import {
   eventAgeSchema,
   type MemberReport,
   type MergedHistoryEntry,
   maxMemberReportPages,
   type PeerFailure,
-} from "./member-report.js";
-import type { WhyReportItem } from "./select-report-items.js";
+} from "./member-report.ts";
+import type { WhyReportItem } from "./select-report-items.ts";
 
 /**
  * One page of a member's response to a `gossipd why` query. Times are sent as ages so that clocks

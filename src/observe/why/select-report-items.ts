@@ -1,16 +1,16 @@
-import { binarySearch } from "../../base/collections.js";
-import { compareStrings } from "../../base/text/compare-strings.js";
-import { getProgramName } from "../../base/text/shell-words.js";
-import type { AgentEvent } from "../agent-event.js";
+import { binarySearch } from "../../base/collections.ts";
+import { compareStrings } from "../../base/text/compare-strings.ts";
+import { getProgramName } from "../../base/text/shell-words.ts";
+import type { AgentEvent } from "../agent-event.ts";
 import {
   type EventHistory,
   type EventHistoryEntry,
   filterHistoryByNode,
   type RttSample,
   type WallTime,
-} from "../event-history.js";
-import { getEventDescriptor } from "./event-descriptors.js";
-import type { MergedHistoryEntry, PeerFailure } from "./member-report.js";
+} from "../event-history.ts";
+import { getEventDescriptor } from "./event-descriptors.ts";
+import type { MergedHistoryEntry, PeerFailure } from "./member-report.ts";
 
 /** One item of a why response. A page holds as many items as fit. */
 export type WhyReportItem =

@@ -1,14 +1,14 @@
-import { compareStrings } from "../../base/text/compare-strings.js";
-import type { AgentEvent } from "../agent-event.js";
-import type { WallTime } from "../event-history.js";
-import type { ExplanationFormatter } from "./diagnosis.js";
-import { getEventDescriptor } from "./event-descriptors.js";
+import { compareStrings } from "../../base/text/compare-strings.ts";
+import type { AgentEvent } from "../agent-event.ts";
+import type { WallTime } from "../event-history.ts";
+import type { ExplanationFormatter } from "./diagnosis.ts";
+import { getEventDescriptor } from "./event-descriptors.ts";
 import {
   getReportedEvents,
   getReporterNames,
   type MemberReport,
   type ReportedEvent,
-} from "./member-report.js";
+} from "./member-report.ts";
 
 /** One event in the timeline, reported by one or more members. */
 export interface TimelineRow {

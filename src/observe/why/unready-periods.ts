@@ -1,6 +1,6 @@
-import type { MemberReadiness } from "../../base/cluster/readiness.js";
-import type { WallTime } from "../event-history.js";
-import type { MemberReport } from "./member-report.js";
+import type { MemberReadiness } from "../../base/cluster/readiness.ts";
+import type { WallTime } from "../event-history.ts";
+import type { MemberReport } from "./member-report.ts";
 
 /** A time during which a member advertised one readiness other than `ready`. */
 export interface UnreadyPeriod {

@@ -1,5 +1,5 @@
-import { runIgnoringOperatorError } from "../../base/errors.js";
-import { findManagedBlocks } from "./marker.js";
+import { runIgnoringOperatorError } from "../../base/errors.ts";
+import { findManagedBlocks } from "./marker.ts";
 
 /**
  * Returns the words in the managed block of `pool`, which include the addresses of its servers in

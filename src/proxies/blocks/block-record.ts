@@ -1,4 +1,4 @@
-import { groupBy } from "../../base/collections.js";
+import { groupBy } from "../../base/collections.ts";
 
 // A pool's managed block ends with a comment in which gossipd records what the server lines cannot
 // show by themselves:

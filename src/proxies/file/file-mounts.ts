@@ -2,8 +2,8 @@
 // container with such a mount keeps the old copy, and its reloads succeed without any effect.
 import { realpath } from "node:fs/promises";
 import { dirname, join, relative } from "node:path";
-import { OperatorError } from "../../base/errors.js";
-import { readProcFile } from "../../system/processes/processes.js";
+import { OperatorError } from "../../base/errors.ts";
+import { readProcFile } from "../../system/processes/processes.ts";
 
 /** A line of /proc/PID/mountinfo (see proc(5)). */
 interface Mount {

@@ -2,9 +2,9 @@ import type {
   DesiredPool,
   DesiredServer,
   DesiredState,
-} from "../../rotation/model/desired-state.js";
-import type { LiveServer, ProxyObservation, ProxyPlan } from "../../rotation/model/live-state.js";
-import { isActive } from "../../rotation/model/verdict.js";
+} from "../../rotation/model/desired-state.ts";
+import type { LiveServer, ProxyObservation, ProxyPlan } from "../../rotation/model/live-state.ts";
+import { isActive } from "../../rotation/model/verdict.ts";
 
 /**
  * The pools in which nothing is going on: the proxy was confirmed to serve them, they have not

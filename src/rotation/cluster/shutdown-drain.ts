@@ -1,4 +1,4 @@
-import { type Millis, seconds } from "../../base/units.js";
+import { type Millis, seconds } from "../../base/units.ts";
 import {
   type BalancerDrainAck,
   type BalancerDrainAckDeps,
@@ -6,7 +6,7 @@ import {
   type DrainQueryResponse,
   type DrainWait,
   waitForBalancerDrainAcks,
-} from "./balancer-acks.js";
+} from "./balancer-acks.ts";
 
 /*
  * Decides how the drain queries of an agent that is shutting down reach the balancers. This is an

@@ -1,21 +1,21 @@
 import { basename, dirname } from "node:path";
-import { OperatorError, withErrorPrefix } from "../../base/errors.js";
-import type { WarningCallback } from "../../base/json/ignored-json.js";
-import { warnAboutIgnoredJson } from "../../base/json/ignored-json.js";
-import { getJsonField, isObject } from "../../base/json/json-object.js";
-import { parseFirstJsonValue } from "../../base/json/json-value.js";
-import { pluralize } from "../../base/text/format-text.js";
-import { readTextFile } from "../../system/files/read-text.js";
-import { toAbsolutePath } from "../../system/working-directory.js";
-import { generationBlock, routesBlock, servicesBlock } from "../model/block-names.js";
-import type { BalancerConfig, LbConfig, PoolConfig, ProxyConfig, ProxyKind } from "./config.js";
+import { OperatorError, withErrorPrefix } from "../../base/errors.ts";
+import type { WarningCallback } from "../../base/json/ignored-json.ts";
+import { warnAboutIgnoredJson } from "../../base/json/ignored-json.ts";
+import { getJsonField, isObject } from "../../base/json/json-object.ts";
+import { parseFirstJsonValue } from "../../base/json/json-value.ts";
+import { pluralize } from "../../base/text/format-text.ts";
+import { readTextFile } from "../../system/files/read-text.ts";
+import { toAbsolutePath } from "../../system/working-directory.ts";
+import { generationBlock, routesBlock, servicesBlock } from "../model/block-names.ts";
+import type { BalancerConfig, LbConfig, PoolConfig, ProxyConfig, ProxyKind } from "./config.ts";
 import {
   balancerConfigSchema,
   configSchemaByProxyKind,
   lbTopLevelConfigSchema,
   maxBalancers,
   type poolConfigSchema,
-} from "./config-keys.js";
+} from "./config-keys.ts";
 import {
   ConfigLocation,
   type DecodeResult,
@@ -31,10 +31,10 @@ import {
   refineDecoder,
   rejectUnknownKey,
   requiredKey,
-} from "./decode.js";
-import { enumDecoder, isIdentifier } from "./decoders.js";
-import { findMistypedMarkers, tryReadProxyFile } from "./proxy-file-warnings.js";
-import { servicePoolPrefix } from "./service-pools.js";
+} from "./decode.ts";
+import { enumDecoder, isIdentifier } from "./decoders.ts";
+import { findMistypedMarkers, tryReadProxyFile } from "./proxy-file-warnings.ts";
+import { servicePoolPrefix } from "./service-pools.ts";
 
 /** Maximum number of errors or warnings that are reported at once. */
 const maxErrors = 50;

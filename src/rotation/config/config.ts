@@ -1,11 +1,11 @@
-import { type Millis, seconds } from "../../base/units.js";
+import { type Millis, seconds } from "../../base/units.ts";
 import type {
   balancerConfigSchema,
   configSchemaByProxyKind,
   lbTopLevelConfigSchema,
   poolConfigSchema,
-} from "./config-keys.js";
-import type { InferConfig } from "./decode.js";
+} from "./config-keys.ts";
+import type { InferConfig } from "./decode.ts";
 
 // The description, range and default of each field are defined in config-keys.ts.
 

@@ -1,16 +1,16 @@
-import { tryParseIpRange } from "../../base/cluster/ip-ranges.js";
-import { catchOperatorError, runIgnoringOperatorError } from "../../base/errors.js";
+import { tryParseIpRange } from "../../base/cluster/ip-ranges.ts";
+import { catchOperatorError, runIgnoringOperatorError } from "../../base/errors.ts";
 import {
   findMistake,
   type MistakeRule,
   pathRules,
   quoteValue,
-} from "../../base/input/input-mistakes.js";
-import { findSelectorMistake, findTagNameMistake } from "../../base/input/tag-mistakes.js";
-import { formatDuration, parseDuration } from "../../base/time/duration.js";
-import { type Millis, maxTimerDelay } from "../../base/units.js";
-import { isHostPattern, toLowerCaseHost } from "../model/host-names.js";
-import { parseSelector } from "../model/selector.js";
+} from "../../base/input/input-mistakes.ts";
+import { findSelectorMistake, findTagNameMistake } from "../../base/input/tag-mistakes.ts";
+import { formatDuration, parseDuration } from "../../base/time/duration.ts";
+import { type Millis, maxTimerDelay } from "../../base/units.ts";
+import { isHostPattern, toLowerCaseHost } from "../model/host-names.ts";
+import { parseSelector } from "../model/selector.ts";
 import {
   type Decoder,
   formatValueForError,
@@ -18,7 +18,7 @@ import {
   invalidValue,
   listDecoder,
   refineDecoder,
-} from "./decode.js";
+} from "./decode.ts";
 
 /** Extends a decoder to accept `false`, which disables the feature. */
 export function allowFalseAsDisabled<T>(decoder: Decoder<T>): Decoder<T | undefined> {

@@ -1,9 +1,9 @@
-import { handlerBalancerName } from "../../base/cluster/pool-handlers.js";
-import { OperatorError, withErrorPrefix } from "../../base/errors.js";
-import { parseSelector } from "../model/selector.js";
-import type { BalancerConfig, HandlerPoolTraits, LbConfig } from "./config.js";
-import { decodeFilelessConfig, derivePoolName } from "./config-file.js";
-import { defaultLinger, serverLimit } from "./config-keys.js";
+import { handlerBalancerName } from "../../base/cluster/pool-handlers.ts";
+import { OperatorError, withErrorPrefix } from "../../base/errors.ts";
+import { parseSelector } from "../model/selector.ts";
+import type { BalancerConfig, HandlerPoolTraits, LbConfig } from "./config.ts";
+import { decodeFilelessConfig, derivePoolName } from "./config-file.ts";
+import { defaultLinger, serverLimit } from "./config-keys.ts";
 
 const traits: HandlerPoolTraits = {
   selectorFlag: "-handler-pool",

@@ -1,7 +1,7 @@
-import { catchOperatorError, type OperatorError } from "../../base/errors.js";
-import { quoteValue } from "../../base/input/input-mistakes.js";
-import { readRegularFile } from "../../system/files/read-text.js";
-import type { BalancerConfig } from "./config.js";
+import { catchOperatorError, type OperatorError } from "../../base/errors.ts";
+import { quoteValue } from "../../base/input/input-mistakes.ts";
+import { readRegularFile } from "../../system/files/read-text.ts";
+import type { BalancerConfig } from "./config.ts";
 
 /** Maximum number of mistyped markers that are reported for one file. */
 const maxReportedMarkers = 10;

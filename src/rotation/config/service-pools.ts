@@ -1,6 +1,6 @@
-import { weakMemoize } from "../../base/collections.js";
-import { matchesSelector } from "../model/selector.js";
-import type { BalancerConfig, PoolConfig, ServicesConfig } from "./config.js";
+import { weakMemoize } from "../../base/collections.ts";
+import { matchesSelector } from "../model/selector.ts";
+import type { BalancerConfig, PoolConfig, ServicesConfig } from "./config.ts";
 
 /**
  * Prefix of the pool of each service, which is also the name of its backend or upstream. A host name

@@ -1,16 +1,16 @@
 import type { RmOptions, Stats } from "node:fs";
 import { mkdir, open, readdir, readlink, realpath, rename, rm, stat } from "node:fs/promises";
 import { basename, dirname, resolve } from "node:path";
-import { OperatorError } from "../../base/errors.js";
+import { OperatorError } from "../../base/errors.ts";
 import {
   formatSystemError,
   getErrnoCode,
   ignoreErrorCode,
   ignoreMissingFile,
   isUnwritableError,
-} from "../../base/system-errors.js";
-import { withWriteSlot } from "../../system/files/write-slots.js";
-import { decodeText } from "../../wire/text.js";
+} from "../../base/system-errors.ts";
+import { withWriteSlot } from "../../system/files/write-slots.ts";
+import { decodeText } from "../../wire/text.ts";
 
 /**
  * The file system operations that the load balancer uses, injectable so that tests can make each

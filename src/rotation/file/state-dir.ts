@@ -2,30 +2,30 @@ import { constants } from "node:fs";
 import { link, readdir, truncate, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { OperatorError } from "../../base/errors.js";
-import { isNonNegativeInteger, tryParseJsonObject } from "../../base/json/json-object.js";
-import type { StructuredLogger } from "../../base/log.js";
+import { OperatorError } from "../../base/errors.ts";
+import { isNonNegativeInteger, tryParseJsonObject } from "../../base/json/json-object.ts";
+import type { StructuredLogger } from "../../base/log.ts";
 import {
   getErrnoCode,
   ignoreErrorCode,
   ignoreMissingFile,
   isUnwritableError,
-} from "../../base/system-errors.js";
-import type { Instant, Millis } from "../../base/units.js";
-import { withWriteSlot } from "../../system/files/write-slots.js";
-import { canAccess } from "../../system/paths.js";
-import { isPidRunning } from "../../system/processes/process-group.js";
-import { readProcessIdentity } from "../../system/processes/processes.js";
-import { describeSystemError } from "../../system/system-errors.js";
-import type { StateStore } from "../model/state-store.js";
-import { computeShortHash } from "../model/text-hash.js";
+} from "../../base/system-errors.ts";
+import type { Instant, Millis } from "../../base/units.ts";
+import { withWriteSlot } from "../../system/files/write-slots.ts";
+import { canAccess } from "../../system/paths.ts";
+import { isPidRunning } from "../../system/processes/process-group.ts";
+import { readProcessIdentity } from "../../system/processes/processes.ts";
+import { describeSystemError } from "../../system/system-errors.ts";
+import type { StateStore } from "../model/state-store.ts";
+import { computeShortHash } from "../model/text-hash.ts";
 import {
   createPrivateDirectory,
   nodeFileSystem,
   readFileIfExists,
   toFileSystemError,
-} from "./disk.js";
-import { readStateFile, StateFile } from "./state-file.js";
+} from "./disk.ts";
+import { readStateFile, StateFile } from "./state-file.ts";
 
 /** Polling interval while another process holds the lock. */
 const lockRetryInterval: Millis = 50;

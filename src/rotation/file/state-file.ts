@@ -1,12 +1,12 @@
 import { isDeepStrictEqual } from "node:util";
-import { CoalescedTask } from "../../base/coalesced-task.js";
-import { getErrorMessage, OperatorError } from "../../base/errors.js";
-import { isObject } from "../../base/json/json-object.js";
-import { parseFirstJsonValue } from "../../base/json/json-value.js";
-import type { StructuredLogger } from "../../base/log.js";
-import { formatSystemError } from "../../base/system-errors.js";
-import type { StateStore } from "../model/state-store.js";
-import { nodeFileSystem, readFileIfExists, writePrivateFile } from "./disk.js";
+import { CoalescedTask } from "../../base/coalesced-task.ts";
+import { getErrorMessage, OperatorError } from "../../base/errors.ts";
+import { isObject } from "../../base/json/json-object.ts";
+import { parseFirstJsonValue } from "../../base/json/json-value.ts";
+import type { StructuredLogger } from "../../base/log.ts";
+import { formatSystemError } from "../../base/system-errors.ts";
+import type { StateStore } from "../model/state-store.ts";
+import { nodeFileSystem, readFileIfExists, writePrivateFile } from "./disk.ts";
 
 /** Format version of the state files. Files in any other format are discarded and rebuilt. */
 const format = 1;

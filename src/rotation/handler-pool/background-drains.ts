@@ -2,7 +2,7 @@ import {
   type BackgroundWork,
   getServerKey,
   type PoolServer,
-} from "../../base/cluster/pool-handlers.js";
+} from "../../base/cluster/pool-handlers.ts";
 
 interface BackgroundDrain {
   readonly server: PoolServer;

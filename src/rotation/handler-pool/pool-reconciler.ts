@@ -1,18 +1,18 @@
-import type { PoolRunResult } from "../../base/cluster/pool-handlers.js";
-import type { Instant, Millis } from "../../base/units.js";
-import type { DesiredState } from "../model/desired-state.js";
-import type { ProxyObservation, ProxyPlan } from "../model/live-state.js";
-import { planReload } from "../model/loaded-servers.js";
-import { ConnectionCloser } from "../reconciler/connection-closer.js";
-import { type Coroutine, Mutex } from "../reconciler/coroutine.js";
-import { ProxyObserver } from "../reconciler/proxy-observer.js";
+import type { PoolRunResult } from "../../base/cluster/pool-handlers.ts";
+import type { Instant, Millis } from "../../base/units.ts";
+import type { DesiredState } from "../model/desired-state.ts";
+import type { ProxyObservation, ProxyPlan } from "../model/live-state.ts";
+import { planReload } from "../model/loaded-servers.ts";
+import { ConnectionCloser } from "../reconciler/connection-closer.ts";
+import { type Coroutine, Mutex } from "../reconciler/coroutine.ts";
+import { ProxyObserver } from "../reconciler/proxy-observer.ts";
 import type {
   BalancerContext,
   ReconcileRecorder,
   ReconcileResult,
-} from "../reconciler/reconcile-run.js";
-import type { Reconciler, ReconcileTrigger } from "../reconciler/reconciler.js";
-import type { HandlerPoolProxy } from "./handler-pool-proxy.js";
+} from "../reconciler/reconcile-run.ts";
+import type { Reconciler, ReconcileTrigger } from "../reconciler/reconciler.ts";
+import type { HandlerPoolProxy } from "./handler-pool-proxy.ts";
 
 /** Maximum number of runs that are kept until a reconciliation reports them. */
 const maxUnreportedRuns = 20;

@@ -1,13 +1,13 @@
-import { weakMemoize } from "../../base/collections.js";
+import { weakMemoize } from "../../base/collections.ts";
 import {
   connectOnlyTransport,
   type HealthCheckTransport,
   plainTcpTransport,
   runHealthCheck,
-} from "../health-check.js";
-import type { DesiredServer } from "../model/desired-state.js";
-import { getAddressKey } from "../model/live-state.js";
-import type { HealthCheckTarget } from "../policy/decision.js";
+} from "../health-check.ts";
+import type { DesiredServer } from "../model/desired-state.ts";
+import { getAddressKey } from "../model/live-state.ts";
+import type { HealthCheckTarget } from "../policy/decision.ts";
 
 type Server = Pick<DesiredServer, "ip" | "port">;
 

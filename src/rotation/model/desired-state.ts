@@ -1,8 +1,8 @@
-import { type Degradation, getDegradation } from "../../base/cluster/degraded.js";
-import { getMemoizedServerKey } from "../../base/cluster/pool-handlers.js";
-import { indexBy, weakMemoize } from "../../base/collections.js";
-import type { Instant } from "../../base/units.js";
-import { getPoolAddressKey, type LiveServer } from "./live-state.js";
+import { type Degradation, getDegradation } from "../../base/cluster/degraded.ts";
+import { getMemoizedServerKey } from "../../base/cluster/pool-handlers.ts";
+import { indexBy, weakMemoize } from "../../base/collections.ts";
+import type { Instant } from "../../base/units.ts";
+import { getPoolAddressKey, type LiveServer } from "./live-state.ts";
 
 /**
  * Administrative state of a server.

@@ -1,6 +1,6 @@
-import type { DesiredServer } from "./desired-state.js";
-import type { TagSelector } from "./selector.js";
-import { sanitizeLine } from "./validation.js";
+import type { DesiredServer } from "./desired-state.ts";
+import type { TagSelector } from "./selector.ts";
+import { sanitizeLine } from "./validation.ts";
 
 /** Maximum length of a service's label, which is sent in a query response. */
 const maxLabelLength = 64;

@@ -1,4 +1,4 @@
-import { maxDnsNameLength } from "../../base/text/dns-name.js";
+import { maxDnsNameLength } from "../../base/text/dns-name.ts";
 
 const labelPattern = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/;
 

@@ -1,5 +1,5 @@
-import { compareStrings } from "../../base/text/compare-strings.js";
-import type { Millis } from "../../base/units.js";
+import { compareStrings } from "../../base/text/compare-strings.ts";
+import type { Millis } from "../../base/units.ts";
 
 /** A server that a generated line of the config file puts in rotation. */
 export interface FileServer extends Pick<LiveServer, "pool" | "node" | "ip" | "port" | "weight"> {

@@ -1,12 +1,12 @@
 // nginx and generic proxies cannot list their servers, so their drivers record the servers of each
 // file that they load. Every change needs a reload.
-import { formatHostPort } from "../../base/cluster/address.js";
-import { isObject } from "../../base/json/json-object.js";
-import { lenientArray, type Schema, unknown } from "../../base/json/json-schema.js";
-import type { Millis } from "../../base/units.js";
-import { type DesiredState, receivesTraffic } from "./desired-state.js";
-import type { LiveServer, ProxyPlan } from "./live-state.js";
-import { validateIp, validateNodeName, validatePort } from "./validation.js";
+import { formatHostPort } from "../../base/cluster/address.ts";
+import { isObject } from "../../base/json/json-object.ts";
+import { lenientArray, type Schema, unknown } from "../../base/json/json-schema.ts";
+import type { Millis } from "../../base/units.ts";
+import { type DesiredState, receivesTraffic } from "./desired-state.ts";
+import type { LiveServer, ProxyPlan } from "./live-state.ts";
+import { validateIp, validateNodeName, validatePort } from "./validation.ts";
 
 /** Interval at which a removed server's connections are counted. */
 const drainPollInterval: Millis = 200;

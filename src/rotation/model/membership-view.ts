@@ -1,5 +1,5 @@
-import { formatIp } from "../../base/cluster/address.js";
-import type { Member } from "../../base/cluster/member.js";
+import { formatIp } from "../../base/cluster/address.ts";
+import type { Member } from "../../base/cluster/member.ts";
 
 /** A cluster member as seen by the load balancer, either in the agent or over RPC. */
 export interface LbMember extends Pick<Member, "name" | "status" | "tags"> {

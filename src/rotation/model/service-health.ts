@@ -1,10 +1,10 @@
 // A service is a pool, or one role of the handler pool. This module decides whether a service's
 // traffic is served. The log and all views take their headline from that decision.
 
-import { type Degradation, describeDegradation } from "../../base/cluster/degraded.js";
-import { groupBy } from "../../base/collections.js";
-import type { AdminStateCause, DesiredServer } from "./desired-state.js";
-import type { Judgement } from "./verdict.js";
+import { type Degradation, describeDegradation } from "../../base/cluster/degraded.ts";
+import { groupBy } from "../../base/collections.ts";
+import type { AdminStateCause, DesiredServer } from "./desired-state.ts";
+import type { Judgement } from "./verdict.ts";
 
 /**
  * The state of a service, in order of decreasing severity.

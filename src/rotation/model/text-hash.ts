@@ -1,5 +1,5 @@
 import { hash } from "node:crypto";
-import { setLruEntry } from "../../base/collections.js";
+import { setLruEntry } from "../../base/collections.ts";
 
 /** LRU cache of recent hashes. Every poll hashes the same few texts. */
 const hashCache = new Map<string, string>();

@@ -1,8 +1,8 @@
-import { hasLeftUndrained } from "../../base/cluster/departure.js";
-import { weakMemoize } from "../../base/collections.js";
-import { compareByName } from "../../base/text/compare-strings.js";
-import type { LbMember, MembershipView } from "./membership-view.js";
-import { matchesSelector, type TagSelector } from "./selector.js";
+import { hasLeftUndrained } from "../../base/cluster/departure.ts";
+import { weakMemoize } from "../../base/collections.ts";
+import { compareByName } from "../../base/text/compare-strings.ts";
+import type { LbMember, MembershipView } from "./membership-view.ts";
+import { matchesSelector, type TagSelector } from "./selector.ts";
 
 const listAll = weakMemoize(({ members, self }: MembershipView) =>
   members.filter((member) => hasLeftUndrained(member) && member.name !== self).sort(compareByName),

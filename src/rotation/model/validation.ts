@@ -1,6 +1,6 @@
-import { formatIp, parseIp } from "../../base/cluster/address.js";
-import { createRangeMatcher } from "../../base/cluster/ip-ranges.js";
-import { getErrorMessage } from "../../base/errors.js";
+import { formatIp, parseIp } from "../../base/cluster/address.ts";
+import { createRangeMatcher } from "../../base/cluster/ip-ranges.ts";
+import { getErrorMessage } from "../../base/errors.ts";
 
 /** Either a validated value or a one-line validation error. */
 export type ValidationResult<T> =

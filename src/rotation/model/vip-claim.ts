@@ -1,4 +1,4 @@
-import { compareStrings } from "../../base/text/compare-strings.js";
+import { compareStrings } from "../../base/text/compare-strings.ts";
 
 /** The tag in which a balancer publishes its virtual IP claim. */
 export const vipClaimTag = "vip";

@@ -1,7 +1,7 @@
-import { getServerKey } from "../../base/cluster/pool-handlers.js";
-import type { DesiredPool, DesiredServer } from "./desired-state.js";
-import type { LiveServer } from "./live-state.js";
-import { chooseWeightFactor } from "./weight-factor.js";
+import { getServerKey } from "../../base/cluster/pool-handlers.ts";
+import type { DesiredPool, DesiredServer } from "./desired-state.ts";
+import type { LiveServer } from "./live-state.ts";
+import { chooseWeightFactor } from "./weight-factor.ts";
 
 // The policy, the status and templates use nominal weights, where a member without a weight tag has
 // 100. A hand-written server line without a weight has 1, so writing nominal weights would starve

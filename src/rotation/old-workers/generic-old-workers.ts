@@ -1,32 +1,32 @@
-import { groupBy } from "../../base/collections.js";
-import { ignoreOperatorError } from "../../base/errors.js";
-import { TokenBucket } from "../../base/time/token-bucket.js";
-import { type Instant, type Millis, seconds } from "../../base/units.js";
-import { isKnownProxy, isStillRunning, listPids } from "../../system/processes/processes.js";
-import type { BalancerConfig, GenericProxyConfig, HandlerProxyConfig } from "../config/config.js";
-import { getBalancerTraits } from "../model/balancer-traits.js";
-import type { CloseResult } from "../model/live-state.js";
-import { getPoolAddressKey, type LiveServer, type ProxyObservation } from "../model/live-state.js";
-import type { ProxyDeps } from "../observed-proxy.js";
+import { groupBy } from "../../base/collections.ts";
+import { ignoreOperatorError } from "../../base/errors.ts";
+import { TokenBucket } from "../../base/time/token-bucket.ts";
+import { type Instant, type Millis, seconds } from "../../base/units.ts";
+import { isKnownProxy, isStillRunning, listPids } from "../../system/processes/processes.ts";
+import type { BalancerConfig, GenericProxyConfig, HandlerProxyConfig } from "../config/config.ts";
+import { getBalancerTraits } from "../model/balancer-traits.ts";
+import type { CloseResult } from "../model/live-state.ts";
+import { getPoolAddressKey, type LiveServer, type ProxyObservation } from "../model/live-state.ts";
+import type { ProxyDeps } from "../observed-proxy.ts";
 import {
   createProxyFilter,
   findProxyPids,
   openConnectedProcesses,
   type ProcessFilter,
-} from "./connected-processes.js";
+} from "./connected-processes.ts";
 import {
   endDrain,
   idleTimeouts,
   type OldWorker,
   poolDeadline,
   type WorkerServer,
-} from "./old-worker.js";
-import { addUsage, type ServerUsage } from "./old-worker-tracker.js";
-import { ProcessTable } from "./process-table.js";
-import { ProxyVisibility } from "./proxy-visibility.js";
-import { createLocalProbe, findReloadEvidence, type Process } from "./reload-evidence.js";
-import { mayUseOtherPorts, selectCountedServers } from "./removed-servers.js";
-import { openSocketWorkers } from "./socket-workers.js";
+} from "./old-worker.ts";
+import { addUsage, type ServerUsage } from "./old-worker-tracker.ts";
+import { ProcessTable } from "./process-table.ts";
+import { ProxyVisibility } from "./proxy-visibility.ts";
+import { createLocalProbe, findReloadEvidence, type Process } from "./reload-evidence.ts";
+import { mayUseOtherPorts, selectCountedServers } from "./removed-servers.ts";
+import { openSocketWorkers } from "./socket-workers.ts";
 
 type GenericProxy = (GenericProxyConfig | HandlerProxyConfig) &
   Partial<Pick<HandlerProxyConfig, "hasOtherBalancers">>;

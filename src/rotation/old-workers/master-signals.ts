@@ -4,10 +4,10 @@
 // (haproxy/haproxy#3229).
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Instant, type Millis, seconds } from "../../base/units.js";
-import { isInMask, readProcStatusBitmask } from "../../system/processes/processes.js";
-import type { BalancerConfig } from "../config/config.js";
-import type { ProxyDeps } from "../observed-proxy.js";
+import { type Instant, type Millis, seconds } from "../../base/units.ts";
+import { isInMask, readProcStatusBitmask } from "../../system/processes/processes.ts";
+import type { BalancerConfig } from "../config/config.ts";
+import type { ProxyDeps } from "../observed-proxy.ts";
 
 const pollInterval: Millis = 10;
 

@@ -1,7 +1,7 @@
-import { ignoreOperatorError } from "../../base/errors.js";
-import { type Instant, type Millis, seconds } from "../../base/units.js";
-import type { DesiredState } from "../model/desired-state.js";
-import { getPoolAddressKey, type LiveServer } from "../model/live-state.js";
+import { ignoreOperatorError } from "../../base/errors.ts";
+import { type Instant, type Millis, seconds } from "../../base/units.ts";
+import type { DesiredState } from "../model/desired-state.ts";
+import { getPoolAddressKey, type LiveServer } from "../model/live-state.ts";
 import {
   type CloseScope,
   type DrainRemedies,
@@ -9,7 +9,7 @@ import {
   type OldWorker,
   type WorkerActivity,
   type WorkerServer,
-} from "./old-worker.js";
+} from "./old-worker.ts";
 
 /** Old workers that have the same configuration. */
 export interface WorkerGeneration {

@@ -6,18 +6,18 @@
 // servers. A worker that cannot be inspected counts as using every server, and is never acted on.
 //
 // A drain is confirmed as soon as no worker uses the server. `endDrain` is the rule for its deadline.
-import { formatHostPort } from "../../base/cluster/address.js";
-import { ignoreOperatorError } from "../../base/errors.js";
-import { type Instant, type Millis, seconds } from "../../base/units.js";
-import type { SocketHolder } from "../../system/network/socket-holder.js";
-import { trySyscall } from "../../system/paths.js";
+import { formatHostPort } from "../../base/cluster/address.ts";
+import { ignoreOperatorError } from "../../base/errors.ts";
+import { type Instant, type Millis, seconds } from "../../base/units.ts";
+import type { SocketHolder } from "../../system/network/socket-holder.ts";
+import { trySyscall } from "../../system/paths.ts";
 import {
   isKnownProxy,
   isStillRunning,
   type ProcessEntry,
-} from "../../system/processes/processes.js";
-import type { CloseResult, LiveServer } from "../model/live-state.js";
-import { waitUntilIdle } from "./master-signals.js";
+} from "../../system/processes/processes.ts";
+import type { CloseResult, LiveServer } from "../model/live-state.ts";
+import { waitUntilIdle } from "./master-signals.ts";
 
 /** A server in the configuration of an old worker. */
 export interface WorkerServer extends Pick<LiveServer, "pool" | "name" | "ip" | "port"> {

@@ -2,7 +2,7 @@ import {
   listPids,
   type ProcessEntry,
   readProcessEntries,
-} from "../../system/processes/processes.js";
+} from "../../system/processes/processes.ts";
 
 /**
  * Lists the processes repeatedly after a change, and reads those that predate the change only once.

@@ -1,7 +1,7 @@
-import type { StructuredLogger } from "../../base/log.js";
-import { isKnownProxy, listProcesses } from "../../system/processes/processes.js";
-import type { ProcessFilter } from "./connected-processes.js";
-import { createLocalProbe, filterAsync } from "./reload-evidence.js";
+import type { StructuredLogger } from "../../base/log.ts";
+import { isKnownProxy, listProcesses } from "../../system/processes/processes.ts";
+import type { ProcessFilter } from "./connected-processes.ts";
+import { createLocalProbe, filterAsync } from "./reload-evidence.ts";
 
 /**
  * Logs once that drains cannot wait for the requests of a proxy of which the agent has seen nothing.

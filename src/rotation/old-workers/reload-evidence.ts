@@ -6,14 +6,14 @@
 // servers that merely fork for each client, or that add workers under load.
 //
 // The sockets of another user's process are hidden, so its name then has to be that of a known proxy.
-import { groupBy, weakMemoize } from "../../base/collections.js";
+import { groupBy, weakMemoize } from "../../base/collections.ts";
 import {
   hasListeningSocket,
   readListeningSockets,
-} from "../../system/network/listening-sockets.js";
-import { sharesNetwork } from "../../system/processes/namespaces.js";
-import { isKnownProxy, type ProcessEntry } from "../../system/processes/processes.js";
-import { defersSignal } from "./master-signals.js";
+} from "../../system/network/listening-sockets.ts";
+import { sharesNetwork } from "../../system/processes/namespaces.ts";
+import { isKnownProxy, type ProcessEntry } from "../../system/processes/processes.ts";
+import { defersSignal } from "./master-signals.ts";
 
 export type Process = Pick<ProcessEntry, "id" | "name" | "pid" | "ppid">;
 

@@ -1,9 +1,9 @@
-import type { BalancerConfig } from "../config/config.js";
-import { findPoolConfig } from "../config/service-pools.js";
-import { getBalancerTraits } from "../model/balancer-traits.js";
-import type { DesiredState } from "../model/desired-state.js";
-import { getAddressKey, getPoolAddressKey, type LiveServer } from "../model/live-state.js";
-import type { CloseScope, WorkerServer } from "./old-worker.js";
+import type { BalancerConfig } from "../config/config.ts";
+import { findPoolConfig } from "../config/service-pools.ts";
+import { getBalancerTraits } from "../model/balancer-traits.ts";
+import type { DesiredState } from "../model/desired-state.ts";
+import { getAddressKey, getPoolAddressKey, type LiveServer } from "../model/live-state.ts";
+import type { CloseScope, WorkerServer } from "./old-worker.ts";
 
 /**
  * Selects the servers of an earlier config whose connections must be counted, for proxies whose

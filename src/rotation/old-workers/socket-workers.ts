@@ -4,17 +4,17 @@
 // server. A worker with more clients than such requests has a client whose request it has not
 // forwarded yet. That count holds only if each client has one request, so the driver says which
 // clients can have more.
-import { groupBy } from "../../base/collections.js";
-import { OperatorError } from "../../base/errors.js";
-import { type Instant, type Millis, seconds } from "../../base/units.js";
+import { groupBy } from "../../base/collections.ts";
+import { OperatorError } from "../../base/errors.ts";
+import { type Instant, type Millis, seconds } from "../../base/units.ts";
 import {
   filterConnectionsTo,
   listTcpConnections,
   type TcpConnection,
-} from "../../system/network/tcp-connections.js";
-import { isStillRunning, type ProcessEntry } from "../../system/processes/processes.js";
-import type { OldWorker, WorkerActivity, WorkerServer } from "./old-worker.js";
-import { destroyTcpConnections, readTcpTraffic, type TcpTraffic } from "./socket-control.js";
+} from "../../system/network/tcp-connections.ts";
+import { isStillRunning, type ProcessEntry } from "../../system/processes/processes.ts";
+import type { OldWorker, WorkerActivity, WorkerServer } from "./old-worker.ts";
+import { destroyTcpConnections, readTcpTraffic, type TcpTraffic } from "./socket-control.ts";
 
 /** What a proxy's configuration allows its clients to do in an old worker. */
 export interface ClientRules {

@@ -1,12 +1,12 @@
-import { OperatorError } from "../../base/errors.js";
-import * as json from "../../base/json/json-schema.js";
-import { formatDuration } from "../../base/time/duration.js";
-import type { Instant, Millis } from "../../base/units.js";
-import { type AdminState, adminStates } from "../model/desired-state.js";
-import { sanitizeLine, validateNodeName } from "../model/validation.js";
-import type { PoolCandidate, RequestedServerState, ServiceEndpoint } from "./candidates.js";
-import type { PolicyCommand } from "./decision.js";
-import { parseSavedList, savedDuration, validatedBy } from "./saved-state.js";
+import { OperatorError } from "../../base/errors.ts";
+import * as json from "../../base/json/json-schema.ts";
+import { formatDuration } from "../../base/time/duration.ts";
+import type { Instant, Millis } from "../../base/units.ts";
+import { type AdminState, adminStates } from "../model/desired-state.ts";
+import { sanitizeLine, validateNodeName } from "../model/validation.ts";
+import type { PoolCandidate, RequestedServerState, ServiceEndpoint } from "./candidates.ts";
+import type { PolicyCommand } from "./decision.ts";
+import { parseSavedList, savedDuration, validatedBy } from "./saved-state.ts";
 
 interface Override {
   readonly admission: AdminState;

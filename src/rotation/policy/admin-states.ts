@@ -1,10 +1,10 @@
-import type { AdminState, AdminStateCause } from "../model/desired-state.js";
-import { admitServers } from "./admission.js";
-import type { ServiceEndpoint } from "./candidates.js";
-import { addDesiredServer, getServerRemovalDelay, type PoolContext } from "./pool-context.js";
-import type { PoolEntry, PoolEntryTable } from "./pool-entries.js";
-import { getDrainDeadline } from "./server-failure.js";
-import { isOut, isUp, type OutState } from "./server-state.js";
+import type { AdminState, AdminStateCause } from "../model/desired-state.ts";
+import { admitServers } from "./admission.ts";
+import type { ServiceEndpoint } from "./candidates.ts";
+import { addDesiredServer, getServerRemovalDelay, type PoolContext } from "./pool-context.ts";
+import type { PoolEntry, PoolEntryTable } from "./pool-entries.ts";
+import { getDrainDeadline } from "./server-failure.ts";
+import { isOut, isUp, type OutState } from "./server-state.ts";
 
 /** A server's place in the desired state. */
 interface Rotation {

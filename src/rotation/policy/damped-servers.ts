@@ -1,8 +1,8 @@
-import type { Instant } from "../../base/units.js";
-import type { PanicThreshold } from "./panic-threshold.js";
-import { groupByService, type PoolContext, recordActiveSafeguard } from "./pool-context.js";
-import { compareEntriesByKey, isServerFailing, type PoolEntry } from "./pool-entries.js";
-import { isHeld } from "./server-state.js";
+import type { Instant } from "../../base/units.ts";
+import type { PanicThreshold } from "./panic-threshold.ts";
+import { groupByService, type PoolContext, recordActiveSafeguard } from "./pool-context.ts";
+import { compareEntriesByKey, isServerFailing, type PoolEntry } from "./pool-entries.ts";
+import { isHeld } from "./server-state.ts";
 
 /**
  * Selects the flapping servers to suppress, worst first. Each service keeps at least its pool's

@@ -1,7 +1,7 @@
-import { weakMemoize } from "../../base/collections.js";
-import type { Instant, Millis } from "../../base/units.js";
-import type { HealthCheckConfig } from "../config/config.js";
-import type { AdminState, DesiredState } from "../model/desired-state.js";
+import { weakMemoize } from "../../base/collections.ts";
+import type { Instant, Millis } from "../../base/units.ts";
+import type { HealthCheckConfig } from "../config/config.ts";
+import type { AdminState, DesiredState } from "../model/desired-state.ts";
 
 /** The result of evaluating the policy for one membership view. */
 export interface PolicyDecision {

@@ -2,15 +2,15 @@ import {
   type Degradation,
   getDegradation,
   selectNeededDegradations,
-} from "../../base/cluster/degraded.js";
-import { type Instant, type Millis, seconds } from "../../base/units.js";
-import type { PoolConfig } from "../config/config.js";
-import { isReadyOrDegraded, type PoolCandidate } from "./candidates.js";
-import { requestLivenessCheck } from "./extended-checks.js";
-import { groupByService, isBefore, type PoolContext, requestHealthCheck } from "./pool-context.js";
-import { isServerDown, type PoolEntry, type PoolEntryTable } from "./pool-entries.js";
-import { hasOutlivedMember } from "./server-failure.js";
-import { isUp } from "./server-state.js";
+} from "../../base/cluster/degraded.ts";
+import { type Instant, type Millis, seconds } from "../../base/units.ts";
+import type { PoolConfig } from "../config/config.ts";
+import { isReadyOrDegraded, type PoolCandidate } from "./candidates.ts";
+import { requestLivenessCheck } from "./extended-checks.ts";
+import { groupByService, isBefore, type PoolContext, requestHealthCheck } from "./pool-context.ts";
+import { isServerDown, type PoolEntry, type PoolEntryTable } from "./pool-entries.ts";
+import { hasOutlivedMember } from "./server-failure.ts";
+import { isUp } from "./server-state.ts";
 
 type Condition = Degradation | "ready";
 

@@ -1,13 +1,13 @@
-import { type Millis, seconds } from "../../base/units.js";
-import type { HealthCheckConfig } from "../config/config.js";
-import type { ServiceEndpoint } from "./candidates.js";
-import type { HealthCheckResult, HealthCheckTarget } from "./decision.js";
+import { type Millis, seconds } from "../../base/units.ts";
+import type { HealthCheckConfig } from "../config/config.ts";
+import type { ServiceEndpoint } from "./candidates.ts";
+import type { HealthCheckResult, HealthCheckTarget } from "./decision.ts";
 import {
   getHealthCheckTarget,
   getResultTimeout,
   type PoolContext,
   requestHealthCheck,
-} from "./pool-context.js";
+} from "./pool-context.ts";
 
 // A pool's own health check has a short timeout, so that it can confirm a suspicion quickly. A busy
 // service would never pass it. Decisions that can wait use an extended check instead.

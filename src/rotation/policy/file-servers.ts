@@ -2,12 +2,12 @@
 // in the file are then restored like saved ones, so that a member list that does not have them yet is
 // no reason to remove them.
 
-import { groupBy } from "../../base/collections.js";
-import { type FileServer, getAddressKey } from "../model/live-state.js";
-import { defaultWeight } from "../model/weights.js";
-import type { PoolCandidate, ServiceEndpoint } from "./candidates.js";
-import type { PoolContext } from "./pool-context.js";
-import { savedEndpoint } from "./saved-state.js";
+import { groupBy } from "../../base/collections.ts";
+import { type FileServer, getAddressKey } from "../model/live-state.ts";
+import { defaultWeight } from "../model/weights.ts";
+import type { PoolCandidate, ServiceEndpoint } from "./candidates.ts";
+import type { PoolContext } from "./pool-context.ts";
+import { savedEndpoint } from "./saved-state.ts";
 
 /** The largest nominal weight. */
 const maxWeight = 256;

@@ -1,10 +1,10 @@
-import { setLruEntry } from "../../base/collections.js";
-import * as json from "../../base/json/json-schema.js";
-import { sortEntriesByKey } from "../../base/text/compare-strings.js";
-import type { Instant, Millis } from "../../base/units.js";
-import type { FlapDampingConfig } from "../config/config.js";
-import type { DampedMember } from "./decision.js";
-import { parseSavedList, savedDuration } from "./saved-state.js";
+import { setLruEntry } from "../../base/collections.ts";
+import * as json from "../../base/json/json-schema.ts";
+import { sortEntriesByKey } from "../../base/text/compare-strings.ts";
+import type { Instant, Millis } from "../../base/units.ts";
+import type { FlapDampingConfig } from "../config/config.ts";
+import type { DampedMember } from "./decision.ts";
+import { parseSavedList, savedDuration } from "./saved-state.ts";
 
 interface Penalty {
   readonly value: number;

@@ -1,16 +1,16 @@
-import { getDegradation, lateResponseLimit } from "../../base/cluster/degraded.js";
-import { stateTagName } from "../../base/cluster/member.js";
-import { type Instant, type Millis, seconds } from "../../base/units.js";
-import { isReadyOrDegraded, type ServiceEndpoint } from "./candidates.js";
-import type { HealthCheckTarget } from "./decision.js";
-import { extendCheck } from "./extended-checks.js";
+import { getDegradation, lateResponseLimit } from "../../base/cluster/degraded.ts";
+import { stateTagName } from "../../base/cluster/member.ts";
+import { type Instant, type Millis, seconds } from "../../base/units.ts";
+import { isReadyOrDegraded, type ServiceEndpoint } from "./candidates.ts";
+import type { HealthCheckTarget } from "./decision.ts";
+import { extendCheck } from "./extended-checks.ts";
 import {
   getHealthCheckTarget,
   getResultTimeout,
   isBefore,
   type PoolContext,
   requestHealthCheck,
-} from "./pool-context.js";
+} from "./pool-context.ts";
 
 /** How long a busy but healthy service takes at most. This is the default of `-check-timeout`. */
 const busyResponseLimit: Millis = seconds(1);

@@ -1,5 +1,5 @@
-import type { Instant } from "../../base/units.js";
-import type { PoolSafeguardConfig } from "../config/config.js";
+import type { Instant } from "../../base/units.ts";
+import type { PoolSafeguardConfig } from "../config/config.ts";
 
 /**
  * The minimum number of servers that failures must leave in a pool: a fraction of its peak size

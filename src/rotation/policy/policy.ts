@@ -1,48 +1,48 @@
-import { groupBy, weakMemoize } from "../../base/collections.js";
-import { OperatorError } from "../../base/errors.js";
-import { isObject } from "../../base/json/json-object.js";
-import { compareStrings } from "../../base/text/compare-strings.js";
-import { pluralize } from "../../base/text/format-text.js";
-import type { Instant, Millis } from "../../base/units.js";
-import type { BalancerConfig, PoolConfig } from "../config/config.js";
-import { createServicePoolConfig, getServiceName } from "../config/service-pools.js";
+import { groupBy, weakMemoize } from "../../base/collections.ts";
+import { OperatorError } from "../../base/errors.ts";
+import { isObject } from "../../base/json/json-object.ts";
+import { compareStrings } from "../../base/text/compare-strings.ts";
+import { pluralize } from "../../base/text/format-text.ts";
+import type { Instant, Millis } from "../../base/units.ts";
+import type { BalancerConfig, PoolConfig } from "../config/config.ts";
+import { createServicePoolConfig, getServiceName } from "../config/service-pools.ts";
 import {
   type ActiveSafeguard,
   type DesiredPool,
   type DesiredServer,
   type DesiredService,
   pickLeastRestricted,
-} from "../model/desired-state.js";
-import { explainEmptyPool } from "../model/empty-pool.js";
-import { isHostName } from "../model/host-names.js";
-import { type FileRouting, type FileServer, getAddressKey } from "../model/live-state.js";
-import type { MembershipView } from "../model/membership-view.js";
-import { computeShortHash } from "../model/text-hash.js";
-import { sanitizeLine } from "../model/validation.js";
-import { AddressOwnerTracker } from "./address-owner-tracker.js";
-import { AdminOverrides } from "./admin-overrides.js";
+} from "../model/desired-state.ts";
+import { explainEmptyPool } from "../model/empty-pool.ts";
+import { isHostName } from "../model/host-names.ts";
+import { type FileRouting, type FileServer, getAddressKey } from "../model/live-state.ts";
+import type { MembershipView } from "../model/membership-view.ts";
+import { computeShortHash } from "../model/text-hash.ts";
+import { sanitizeLine } from "../model/validation.ts";
+import { AddressOwnerTracker } from "./address-owner-tracker.ts";
+import { AdminOverrides } from "./admin-overrides.ts";
 import {
   compareServers,
   groupMembersByPool,
   indexMembersByName,
   PoolCandidates,
-} from "./candidates.js";
+} from "./candidates.ts";
 import type {
   HealthCheckResults,
   HealthCheckTarget,
   PolicyCommand,
   PolicyDecision,
-} from "./decision.js";
-import { ExclusivePoolPolicy } from "./exclusive-pool.js";
-import { restoreEndpoints } from "./file-servers.js";
-import { FlapDamping } from "./flap-damping.js";
-import { requestFirstChecks } from "./initial-check.js";
-import { type PoolContext, type PoolPolicy, recordActiveSafeguard } from "./pool-context.js";
-import { PoolEntryTable } from "./pool-entries.js";
-import { resolveServices } from "./service-claims.js";
-import { ServiceTable } from "./service-table.js";
-import { SharedPoolPolicy } from "./shared-pool.js";
-import { type WarmUpConfig, WarmUpGate } from "./warm-up.js";
+} from "./decision.ts";
+import { ExclusivePoolPolicy } from "./exclusive-pool.ts";
+import { restoreEndpoints } from "./file-servers.ts";
+import { FlapDamping } from "./flap-damping.ts";
+import { requestFirstChecks } from "./initial-check.ts";
+import { type PoolContext, type PoolPolicy, recordActiveSafeguard } from "./pool-context.ts";
+import { PoolEntryTable } from "./pool-entries.ts";
+import { resolveServices } from "./service-claims.ts";
+import { ServiceTable } from "./service-table.ts";
+import { SharedPoolPolicy } from "./shared-pool.ts";
+import { type WarmUpConfig, WarmUpGate } from "./warm-up.ts";
 
 /** Format version of {@link BalancerPolicy.serialize}. State with any other version is ignored. */
 const stateVersion = 1;

@@ -1,29 +1,29 @@
-import { groupBy } from "../../base/collections.js";
-import { compareStrings } from "../../base/text/compare-strings.js";
-import type { Instant, Millis } from "../../base/units.js";
+import { groupBy } from "../../base/collections.ts";
+import { compareStrings } from "../../base/text/compare-strings.ts";
+import type { Instant, Millis } from "../../base/units.ts";
 import {
   getDrainLimit,
   getHealthCheck,
   type HealthCheckConfig,
   type PoolConfig,
   type PoolSafeguardConfig,
-} from "../config/config.js";
+} from "../config/config.ts";
 import type {
   ActiveSafeguard,
   AdminState,
   AdminStateCause,
   DesiredServer,
-} from "../model/desired-state.js";
-import { selectReportingTag } from "../model/emptied-service.js";
-import type { AdminOverrides } from "./admin-overrides.js";
-import type { PoolCandidates, ServiceEndpoint } from "./candidates.js";
+} from "../model/desired-state.ts";
+import { selectReportingTag } from "../model/emptied-service.ts";
+import type { AdminOverrides } from "./admin-overrides.ts";
+import type { PoolCandidates, ServiceEndpoint } from "./candidates.ts";
 import {
   getHealthCheckKey,
   type HealthCheckResult,
   type HealthCheckResults,
   type HealthCheckTarget,
-} from "./decision.js";
-import type { FlapDamping } from "./flap-damping.js";
+} from "./decision.ts";
+import type { FlapDamping } from "./flap-damping.ts";
 
 /** The inputs and outputs of one policy decision for one pool. */
 export interface PoolContext {

@@ -1,29 +1,29 @@
-import { groupBy } from "../../base/collections.js";
-import { compareStrings, sortEntriesByKey } from "../../base/text/compare-strings.js";
-import { formatTruncatedList } from "../../base/text/format-text.js";
-import type { ServicesConfig } from "../config/config.js";
-import { getServicePoolName } from "../config/service-pools.js";
+import { groupBy } from "../../base/collections.ts";
+import { compareStrings, sortEntriesByKey } from "../../base/text/compare-strings.ts";
+import { formatTruncatedList } from "../../base/text/format-text.ts";
+import type { ServicesConfig } from "../config/config.ts";
+import { getServicePoolName } from "../config/service-pools.ts";
 import {
   type DesiredService,
   type MemberRejection,
   serviceClaimsPool,
-} from "../model/desired-state.js";
+} from "../model/desired-state.ts";
 import {
   expandHostPattern,
   isDnsLabel,
   isHostName,
   matchesHostPattern,
   toLowerCaseHost,
-} from "../model/host-names.js";
-import type { LbMember } from "../model/membership-view.js";
-import { matchesSelector } from "../model/selector.js";
+} from "../model/host-names.ts";
+import type { LbMember } from "../model/membership-view.ts";
+import { matchesSelector } from "../model/selector.ts";
 import {
   quoteUntrusted,
   sanitizeLine,
   type ValidationResult,
   validateTagValue,
-} from "../model/validation.js";
-import type { MembersByName } from "./candidates.js";
+} from "../model/validation.ts";
+import type { MembersByName } from "./candidates.ts";
 
 // Decides which services exist and which hosts they get. Members choose their own tags, so every
 // value is untrusted, and a rejected claim must have no effect on the other services.

@@ -1,12 +1,12 @@
-import { isObject } from "../../base/json/json-object.js";
-import * as json from "../../base/json/json-schema.js";
-import { pluralize } from "../../base/text/format-text.js";
-import type { Instant, Millis } from "../../base/units.js";
-import { maxPools } from "../config/config-keys.js";
-import { getServicePoolName } from "../config/service-pools.js";
-import { type DesiredPool, listServingPools } from "../model/desired-state.js";
-import { parseSavedList, savedDuration } from "./saved-state.js";
-import { type KnownService, type ResolvedServices, validateServiceName } from "./service-claims.js";
+import { isObject } from "../../base/json/json-object.ts";
+import * as json from "../../base/json/json-schema.ts";
+import { pluralize } from "../../base/text/format-text.ts";
+import type { Instant, Millis } from "../../base/units.ts";
+import { maxPools } from "../config/config-keys.ts";
+import { getServicePoolName } from "../config/service-pools.ts";
+import { type DesiredPool, listServingPools } from "../model/desired-state.ts";
+import { parseSavedList, savedDuration } from "./saved-state.ts";
+import { type KnownService, type ResolvedServices, validateServiceName } from "./service-claims.ts";
 
 interface ServiceEntry extends Required<KnownService> {
   hosts: readonly string[];

@@ -1,9 +1,9 @@
-import { getServerKey } from "../../base/cluster/pool-handlers.js";
-import { groupBy, weakMemoize } from "../../base/collections.js";
-import * as json from "../../base/json/json-schema.js";
-import { compareStrings } from "../../base/text/compare-strings.js";
-import { maxPools } from "../config/config-keys.js";
-import { getServicePoolName, servicePoolPrefix } from "../config/service-pools.js";
+import { getServerKey } from "../../base/cluster/pool-handlers.ts";
+import { groupBy, weakMemoize } from "../../base/collections.ts";
+import * as json from "../../base/json/json-schema.ts";
+import { compareStrings } from "../../base/text/compare-strings.ts";
+import { maxPools } from "../config/config-keys.ts";
+import { getServicePoolName, servicePoolPrefix } from "../config/service-pools.ts";
 import {
   adminStateCauses,
   adminStates,
@@ -13,13 +13,13 @@ import {
   type DesiredState,
   type MemberRejection,
   serviceClaimsPool,
-} from "../model/desired-state.js";
-import { isHostName } from "../model/host-names.js";
-import { getAddressKey } from "../model/live-state.js";
-import { computeShortHash } from "../model/text-hash.js";
-import { compareServers } from "./candidates.js";
-import { endpointFields, serializeEndpoint } from "./saved-state.js";
-import { validateServiceName } from "./service-claims.js";
+} from "../model/desired-state.ts";
+import { isHostName } from "../model/host-names.ts";
+import { getAddressKey } from "../model/live-state.ts";
+import { computeShortHash } from "../model/text-hash.ts";
+import { compareServers } from "./candidates.ts";
+import { endpointFields, serializeEndpoint } from "./saved-state.ts";
+import { validateServiceName } from "./service-claims.ts";
 
 /** The part of a desired state that determines the config file. */
 export type Routing = Pick<DesiredState, "pools" | "services">;

@@ -1,8 +1,8 @@
-import { getHealthCheck } from "../config/config.js";
-import { requestLivenessCheck } from "./extended-checks.js";
-import { groupByService, type PoolContext, requestHealthCheck } from "./pool-context.js";
-import { compareEntriesByKey, type PoolEntry } from "./pool-entries.js";
-import { isUp } from "./server-state.js";
+import { getHealthCheck } from "../config/config.ts";
+import { requestLivenessCheck } from "./extended-checks.ts";
+import { groupByService, type PoolContext, requestHealthCheck } from "./pool-context.ts";
+import { compareEntriesByKey, type PoolEntry } from "./pool-entries.ts";
+import { isUp } from "./server-state.ts";
 
 /**
  * Lifeguard awareness score above which the local agent counts as degraded and suspends no more

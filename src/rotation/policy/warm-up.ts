@@ -1,6 +1,6 @@
-import type { Instant } from "../../base/units.js";
-import type { LbConfig } from "../config/config.js";
-import type { MembershipView } from "../model/membership-view.js";
+import type { Instant } from "../../base/units.ts";
+import type { LbConfig } from "../config/config.ts";
+import type { MembershipView } from "../model/membership-view.ts";
 
 /**
  * The warm-up timing from {@link LbConfig}. Both values are 0 for a one-shot run that must not

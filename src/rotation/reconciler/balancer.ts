@@ -1,29 +1,29 @@
-import { getMemberServiceState } from "../../base/cluster/member.js";
-import { asOperatorErrorOrRethrow, InvariantError } from "../../base/errors.js";
-import { isObject } from "../../base/json/json-object.js";
-import type { Instant, Millis } from "../../base/units.js";
-import type { BalancerConfig } from "../config/config.js";
-import type { BalancerCommand, LbResponse, ReconcilePreview } from "../host.js";
-import { getBalancerTraits } from "../model/balancer-traits.js";
-import type { DesiredState } from "../model/desired-state.js";
-import type { MembershipView } from "../model/membership-view.js";
-import { BalancerPolicy } from "../policy/policy.js";
-import type { WarmUpConfig } from "../policy/warm-up.js";
+import { getMemberServiceState } from "../../base/cluster/member.ts";
+import { asOperatorErrorOrRethrow, InvariantError } from "../../base/errors.ts";
+import { isObject } from "../../base/json/json-object.ts";
+import type { Instant, Millis } from "../../base/units.ts";
+import type { BalancerConfig } from "../config/config.ts";
+import type { BalancerCommand, LbResponse, ReconcilePreview } from "../host.ts";
+import { getBalancerTraits } from "../model/balancer-traits.ts";
+import type { DesiredState } from "../model/desired-state.ts";
+import type { MembershipView } from "../model/membership-view.ts";
+import { BalancerPolicy } from "../policy/policy.ts";
+import type { WarmUpConfig } from "../policy/warm-up.ts";
 import {
   type BalancerStatus,
   createBalancerCounters,
   type DrainResponse,
-} from "../report/status.js";
-import { type Coroutine, startCoroutine } from "./coroutine.js";
-import { DrainDeadlines } from "./drain-deadlines.js";
-import { HealthChecker } from "./health-checker.js";
-import { ReconcileLoop, type SharedBalancerDeps } from "./reconcile-loop.js";
-import { type BalancerContext, operatorCause } from "./reconcile-run.js";
-import type { Reconciler } from "./reconciler.js";
-import { ReconcilerState } from "./reconciler-state.js";
-import { ReloadThrottle } from "./reload-throttle.js";
-import { BalancerReporter } from "./reporting/balancer-reporter.js";
-import { noDeadline, Scheduler } from "./scheduler.js";
+} from "../report/status.ts";
+import { type Coroutine, startCoroutine } from "./coroutine.ts";
+import { DrainDeadlines } from "./drain-deadlines.ts";
+import { HealthChecker } from "./health-checker.ts";
+import { ReconcileLoop, type SharedBalancerDeps } from "./reconcile-loop.ts";
+import { type BalancerContext, operatorCause } from "./reconcile-run.ts";
+import type { Reconciler } from "./reconciler.ts";
+import { ReconcilerState } from "./reconciler-state.ts";
+import { ReloadThrottle } from "./reload-throttle.ts";
+import { BalancerReporter } from "./reporting/balancer-reporter.ts";
+import { noDeadline, Scheduler } from "./scheduler.ts";
 
 /**
  * Minimum interval between policy decisions. View updates that arrive within it are coalesced into

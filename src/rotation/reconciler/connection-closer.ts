@@ -1,14 +1,14 @@
-import { formatHostPort } from "../../base/cluster/address.js";
-import { type Instant, type Millis, seconds } from "../../base/units.js";
-import { findPoolConfig } from "../config/service-pools.js";
-import type { DesiredState } from "../model/desired-state.js";
-import type { CloseResult } from "../model/live-state.js";
-import { getAddressKey, type ProxyObservation, type ProxyPlan } from "../model/live-state.js";
-import { formatErrorLine } from "../model/validation.js";
-import { type Coroutine, runBalancerTask } from "./coroutine.js";
-import type { DrainTracker } from "./drain-tracker.js";
-import type { BalancerContext } from "./reconcile-run.js";
-import { listRemovals, type Removal } from "./removals.js";
+import { formatHostPort } from "../../base/cluster/address.ts";
+import { type Instant, type Millis, seconds } from "../../base/units.ts";
+import { findPoolConfig } from "../config/service-pools.ts";
+import type { DesiredState } from "../model/desired-state.ts";
+import type { CloseResult } from "../model/live-state.ts";
+import { getAddressKey, type ProxyObservation, type ProxyPlan } from "../model/live-state.ts";
+import { formatErrorLine } from "../model/validation.ts";
+import { type Coroutine, runBalancerTask } from "./coroutine.ts";
+import type { DrainTracker } from "./drain-tracker.ts";
+import type { BalancerContext } from "./reconcile-run.ts";
+import { listRemovals, type Removal } from "./removals.ts";
 
 /** Maximum interval between checks of a drain. A new deadline takes effect within this time. */
 const pollInterval: Millis = 250;

@@ -1,11 +1,11 @@
-import type { DesiredState } from "../model/desired-state.js";
+import type { DesiredState } from "../model/desired-state.ts";
 import type {
   CloseResult,
   LiveServer,
   ProxyObservation,
   RuntimeStep,
-} from "../model/live-state.js";
-import type { HealthCheckTarget } from "../policy/decision.js";
+} from "../model/live-state.ts";
+import type { HealthCheckTarget } from "../policy/decision.ts";
 
 /**
  * The I/O operations that a balancer can request, with their arguments and results. Each can fail

@@ -1,10 +1,10 @@
-import { setLruEntry } from "../../base/collections.js";
-import { type Instant, type Millis, seconds } from "../../base/units.js";
-import { getDrainLimit, type PoolConfig } from "../config/config.js";
-import type { DrainRequest } from "../host.js";
-import { type DesiredState, receivesTraffic } from "../model/desired-state.js";
-import type { ProxyObservation } from "../model/live-state.js";
-import type { TrafficState } from "../model/verdict.js";
+import { setLruEntry } from "../../base/collections.ts";
+import { type Instant, type Millis, seconds } from "../../base/units.ts";
+import { getDrainLimit, type PoolConfig } from "../config/config.ts";
+import type { DrainRequest } from "../host.ts";
+import { type DesiredState, receivesTraffic } from "../model/desired-state.ts";
+import type { ProxyObservation } from "../model/live-state.ts";
+import type { TrafficState } from "../model/verdict.ts";
 
 /**
  * Maximum number of nodes whose drain is remembered, because a peer can name any node in a request.

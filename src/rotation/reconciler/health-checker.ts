@@ -1,16 +1,16 @@
-import { type BackoffRange, computeBackoff } from "../../base/time/backoff.js";
-import type { TimerScheduler } from "../../base/time/timers.js";
-import { type Instant, type Millis, seconds } from "../../base/units.js";
-import { getMaxNetworkDelay } from "../check-timeouts.js";
-import type { HealthCheckConfig } from "../config/config.js";
-import type { LoadBalancerDeps } from "../host.js";
+import { type BackoffRange, computeBackoff } from "../../base/time/backoff.ts";
+import type { TimerScheduler } from "../../base/time/timers.ts";
+import { type Instant, type Millis, seconds } from "../../base/units.ts";
+import { getMaxNetworkDelay } from "../check-timeouts.ts";
+import type { HealthCheckConfig } from "../config/config.ts";
+import type { LoadBalancerDeps } from "../host.ts";
 import {
   getHealthCheckKey,
   type HealthCheckResult,
   type HealthCheckResults,
   type HealthCheckTarget,
-} from "../policy/decision.js";
-import type { TaskExecutor } from "./coroutine.js";
+} from "../policy/decision.ts";
+import type { TaskExecutor } from "./coroutine.ts";
 
 /**
  * Backoff range for rechecking a healthy service. It starts short, because the service of a member

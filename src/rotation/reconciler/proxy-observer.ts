@@ -1,8 +1,8 @@
-import { type Instant, seconds } from "../../base/units.js";
-import { isSameServerList, type ProxyObservation } from "../model/live-state.js";
-import { type Coroutine, runBalancerTask } from "./coroutine.js";
-import { DrainTracker } from "./drain-tracker.js";
-import type { BalancerContext } from "./reconcile-run.js";
+import { type Instant, seconds } from "../../base/units.ts";
+import { isSameServerList, type ProxyObservation } from "../model/live-state.ts";
+import { type Coroutine, runBalancerTask } from "./coroutine.ts";
+import { DrainTracker } from "./drain-tracker.ts";
+import type { BalancerContext } from "./reconcile-run.ts";
 
 /**
  * Average number of servers per second that drift checks may fetch from the proxy. For example, a

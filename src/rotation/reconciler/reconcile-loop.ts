@@ -1,16 +1,16 @@
-import { getServerKey } from "../../base/cluster/pool-handlers.js";
-import { diffByIdentity, indexBy } from "../../base/collections.js";
-import type { Instant, Millis } from "../../base/units.js";
-import type { LbConfig } from "../config/config.js";
-import type { DrainRequest, LoadBalancerDeps } from "../host.js";
+import { getServerKey } from "../../base/cluster/pool-handlers.ts";
+import { diffByIdentity, indexBy } from "../../base/collections.ts";
+import type { Instant, Millis } from "../../base/units.ts";
+import type { LbConfig } from "../config/config.ts";
+import type { DrainRequest, LoadBalancerDeps } from "../host.ts";
 import {
   type DesiredState,
   hasStricterAdminState,
   listPoolServers,
-} from "../model/desired-state.js";
-import type { AuditLog } from "../report/audit-log.js";
-import type { NextBalancerAction } from "../report/status.js";
-import { type Coroutine, diskWriteTasks, startCoroutine, type TaskExecutor } from "./coroutine.js";
+} from "../model/desired-state.ts";
+import type { AuditLog } from "../report/audit-log.ts";
+import type { NextBalancerAction } from "../report/status.ts";
+import { type Coroutine, diskWriteTasks, startCoroutine, type TaskExecutor } from "./coroutine.ts";
 import {
   type BalancerContext,
   getResultError,
@@ -18,9 +18,9 @@ import {
   ReconcileRecorder,
   type ReconcileResult,
   roundMillis,
-} from "./reconcile-run.js";
-import type { Reconciler } from "./reconciler.js";
-import { noDeadline, type Scheduler } from "./scheduler.js";
+} from "./reconcile-run.ts";
+import type { Reconciler } from "./reconciler.ts";
+import { noDeadline, type Scheduler } from "./scheduler.ts";
 
 /** Lower bound on the recheck delay that a driver can request. */
 const minRecheckDelay: Millis = 20;

@@ -1,14 +1,14 @@
-import type { Instant, Millis } from "../../base/units.js";
-import type { BalancerConfig } from "../config/config.js";
-import type { LoadBalancerDeps } from "../host.js";
-import type { DesiredState } from "../model/desired-state.js";
-import type { ProxyPlan, RuntimeStep } from "../model/live-state.js";
-import type { StateStore } from "../model/state-store.js";
-import type { BalancerCounters, ReconcileSummary } from "../report/status.js";
-import type { BalancerTask, TaskExecutor } from "./coroutine.js";
-import type { DrainDeadlines } from "./drain-deadlines.js";
-import type { ReconcilerState } from "./reconciler-state.js";
-import type { ReloadDelay, ReloadThrottle } from "./reload-throttle.js";
+import type { Instant, Millis } from "../../base/units.ts";
+import type { BalancerConfig } from "../config/config.ts";
+import type { LoadBalancerDeps } from "../host.ts";
+import type { DesiredState } from "../model/desired-state.ts";
+import type { ProxyPlan, RuntimeStep } from "../model/live-state.ts";
+import type { StateStore } from "../model/state-store.ts";
+import type { BalancerCounters, ReconcileSummary } from "../report/status.ts";
+import type { BalancerTask, TaskExecutor } from "./coroutine.ts";
+import type { DrainDeadlines } from "./drain-deadlines.ts";
+import type { ReconcilerState } from "./reconciler-state.ts";
+import type { ReloadDelay, ReloadThrottle } from "./reload-throttle.ts";
 
 /** The cause of a reconciliation that starts because the sync interval has passed. */
 export const periodicCause = "periodic sync";

@@ -1,6 +1,6 @@
-import type { Transitions } from "../../base/transitions.js";
-import type { DesiredState } from "../model/desired-state.js";
-import type { Coroutine } from "./coroutine.js";
+import type { Transitions } from "../../base/transitions.ts";
+import type { DesiredState } from "../model/desired-state.ts";
+import type { Coroutine } from "./coroutine.ts";
 
 // The state machines of a reconciler. They are independent, because a periodic reconciliation can
 // run or fail while the proxy still serves the desired state.

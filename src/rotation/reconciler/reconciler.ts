@@ -1,10 +1,10 @@
-import type { Instant, Millis } from "../../base/units.js";
-import type { ReconcilePreview } from "../host.js";
-import type { DesiredState } from "../model/desired-state.js";
-import type { FileRouting } from "../model/live-state.js";
-import type { Coroutine } from "./coroutine.js";
-import type { ProxyObserver } from "./proxy-observer.js";
-import type { ReconcileRecorder, ReconcileResult } from "./reconcile-run.js";
+import type { Instant, Millis } from "../../base/units.ts";
+import type { ReconcilePreview } from "../host.ts";
+import type { DesiredState } from "../model/desired-state.ts";
+import type { FileRouting } from "../model/live-state.ts";
+import type { Coroutine } from "./coroutine.ts";
+import type { ProxyObserver } from "./proxy-observer.ts";
+import type { ReconcileRecorder, ReconcileResult } from "./reconcile-run.ts";
 
 /** The part of the reconcile loop that a reconciler may use. */
 export interface ReconcileTrigger {

@@ -1,8 +1,8 @@
-import { pluralize } from "../../base/text/format-text.js";
-import { type BackoffRange, computeBackoff } from "../../base/time/backoff.js";
-import { TokenBucket } from "../../base/time/token-bucket.js";
-import { type Instant, type Millis, seconds } from "../../base/units.js";
-import type { ReloadThrottleConfig } from "../config/config.js";
+import { pluralize } from "../../base/text/format-text.ts";
+import { type BackoffRange, computeBackoff } from "../../base/time/backoff.ts";
+import { TokenBucket } from "../../base/time/token-bucket.ts";
+import { type Instant, type Millis, seconds } from "../../base/units.ts";
+import type { ReloadThrottleConfig } from "../config/config.ts";
 
 /**
  * Number of server changes within the storm window (see {@link stormWindowFactor}) above which

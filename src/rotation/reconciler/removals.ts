@@ -1,9 +1,9 @@
-import { normalizeIp } from "../../base/cluster/address.js";
-import { groupBy, indexBy } from "../../base/collections.js";
-import { servicePoolPrefix } from "../config/service-pools.js";
-import type { DesiredPool, DesiredServer, DesiredState } from "../model/desired-state.js";
-import { getAddressKey, type LiveServer } from "../model/live-state.js";
-import { isActive } from "../model/verdict.js";
+import { normalizeIp } from "../../base/cluster/address.ts";
+import { groupBy, indexBy } from "../../base/collections.ts";
+import { servicePoolPrefix } from "../config/service-pools.ts";
+import type { DesiredPool, DesiredServer, DesiredState } from "../model/desired-state.ts";
+import { getAddressKey, type LiveServer } from "../model/live-state.ts";
+import { isActive } from "../model/verdict.ts";
 
 /** A live server that must receive no requests in the desired state. */
 export interface Removal {

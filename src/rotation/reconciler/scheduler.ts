@@ -1,6 +1,6 @@
-import { type TimerCallback, TimerQueue, type TimerScheduler } from "../../base/time/timers.js";
-import { type Instant, type Millis, maxTimerDelay } from "../../base/units.js";
-import type { LoadBalancerDeps } from "../host.js";
+import { type TimerCallback, TimerQueue, type TimerScheduler } from "../../base/time/timers.ts";
+import { type Instant, type Millis, maxTimerDelay } from "../../base/units.ts";
+import type { LoadBalancerDeps } from "../host.ts";
 
 /** A deadline that never arrives. */
 export const noDeadline: Instant = Number.POSITIVE_INFINITY;

@@ -1,10 +1,10 @@
 import { appendFile, rename, stat } from "node:fs/promises";
-import { getErrorMessage } from "../../base/errors.js";
-import type { StructuredLogger } from "../../base/log.js";
-import type { Millis } from "../../base/units.js";
-import { withWriteSlot } from "../../system/files/write-slots.js";
-import { BackgroundWriter, type WriteBatch } from "../../system/output/background-writer.js";
-import type { ReconcileSummary } from "./status.js";
+import { getErrorMessage } from "../../base/errors.ts";
+import type { StructuredLogger } from "../../base/log.ts";
+import type { Millis } from "../../base/units.ts";
+import { withWriteSlot } from "../../system/files/write-slots.ts";
+import { BackgroundWriter, type WriteBatch } from "../../system/output/background-writer.ts";
+import type { ReconcileSummary } from "./status.ts";
 
 /** Size at which the log is rotated to `audit.jsonl.1`. Only one rotated file is kept. */
 const rotateBytes = 1_000_000;

@@ -1,5 +1,5 @@
-import type { Millis } from "../../base/units.js";
-import type { BalancerStatus } from "./status.js";
+import type { Millis } from "../../base/units.ts";
+import type { BalancerStatus } from "./status.ts";
 
 /**
  * Returns `status` with a `last` that describes a whole one-shot sync. A sync can take several

@@ -1,10 +1,10 @@
 import { join } from "node:path";
-import { OperatorError, withErrorPrefix } from "../../base/errors.js";
-import { tryParseJson } from "../../base/json/json-object.js";
-import { formatDuration } from "../../base/time/duration.js";
-import { readRegularFile } from "../../system/files/read-text.js";
-import { judgeServer, type MemberVerdict } from "../model/verdict.js";
-import type { BalancerStatus, LbStatus } from "./status.js";
+import { OperatorError, withErrorPrefix } from "../../base/errors.ts";
+import { tryParseJson } from "../../base/json/json-object.ts";
+import { formatDuration } from "../../base/time/duration.ts";
+import { readRegularFile } from "../../system/files/read-text.ts";
+import { judgeServer, type MemberVerdict } from "../model/verdict.ts";
+import type { BalancerStatus, LbStatus } from "./status.ts";
 
 /** Returns the path of the status file in a state directory. */
 export function getStatusFilePath(stateDir: string): string {

@@ -1,19 +1,19 @@
-import { undrainedDescription } from "../../base/cluster/departure.js";
-import { compareStrings } from "../../base/text/compare-strings.js";
+import { undrainedDescription } from "../../base/cluster/departure.ts";
+import { compareStrings } from "../../base/text/compare-strings.ts";
 import {
   type CommonCause,
   findCommonCause,
   isPossibleOutage,
   type ServerCondition,
   type ServiceState,
-} from "../model/service-health.js";
+} from "../model/service-health.ts";
 import {
   degradationReasons,
   isInService,
   type MemberVerdict,
   needsAttention,
-} from "../model/verdict.js";
-import type { ServiceHealth } from "./status.js";
+} from "../model/verdict.ts";
+import type { ServiceHealth } from "./status.ts";
 
 /** A service's state, and the servers from which it was judged. */
 export interface ServiceFacts {

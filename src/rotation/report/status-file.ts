@@ -1,11 +1,11 @@
 import { writeFile } from "node:fs/promises";
-import { CoalescedTask } from "../../base/coalesced-task.js";
-import { getErrorMessage } from "../../base/errors.js";
-import { type Instant, type Millis, seconds } from "../../base/units.js";
-import { withWriteSlot } from "../../system/files/write-slots.js";
-import { nodeFileSystem, renameIntoPlace } from "../file/disk.js";
-import type { LoadBalancerDeps } from "../host.js";
-import type { LbStatus } from "./status.js";
+import { CoalescedTask } from "../../base/coalesced-task.ts";
+import { getErrorMessage } from "../../base/errors.ts";
+import { type Instant, type Millis, seconds } from "../../base/units.ts";
+import { withWriteSlot } from "../../system/files/write-slots.ts";
+import { nodeFileSystem, renameIntoPlace } from "../file/disk.ts";
+import type { LoadBalancerDeps } from "../host.ts";
+import type { LbStatus } from "./status.ts";
 
 /** Minimum interval between writes. Changes within it are coalesced. */
 const minWriteInterval: Millis = 100;

@@ -1,15 +1,15 @@
-import * as json from "../../base/json/json-schema.js";
-import type {} from "../../observe/introspection-methods.js";
-import { getBalancerTraits } from "../model/balancer-traits.js";
-import { adminStateCauses, adminStates, safeguardKinds } from "../model/desired-state.js";
-import { serviceStates } from "../model/service-health.js";
+import * as json from "../../base/json/json-schema.ts";
+import type {} from "../../observe/introspection-methods.ts";
+import { getBalancerTraits } from "../model/balancer-traits.ts";
+import { adminStateCauses, adminStates, safeguardKinds } from "../model/desired-state.ts";
+import { serviceStates } from "../model/service-health.ts";
 import {
   type MemberVerdict,
   needsAttention,
   trafficStates,
   type Verdict,
   verdicts,
-} from "../model/verdict.js";
+} from "../model/verdict.ts";
 
 export type LbStatus = json.Infer<typeof lbStatusSchema>;
 

@@ -1,7 +1,7 @@
-import { CoalescedTask } from "../../base/coalesced-task.js";
-import { getErrorMessage } from "../../base/errors.js";
-import type { StructuredLogger } from "../../base/log.js";
-import { writeFileInPlace } from "../../system/files/write-in-place.js";
+import { CoalescedTask } from "../../base/coalesced-task.ts";
+import { getErrorMessage } from "../../base/errors.ts";
+import type { StructuredLogger } from "../../base/log.ts";
+import { writeFileInPlace } from "../../system/files/write-in-place.ts";
 
 /**
  * Priority adjustments for a keepalived `track_file` of weight 1 (see handlers/lb/keepalived.conf).

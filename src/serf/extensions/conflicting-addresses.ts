@@ -1,7 +1,7 @@
-import { type Address, formatAddress } from "../../base/cluster/address.js";
-import { setLruEntry } from "../../base/collections.js";
-import { type Instant, minutes, seconds } from "../../base/units.js";
-import type { LocalNameConflict } from "../../swim/host.js";
+import { type Address, formatAddress } from "../../base/cluster/address.ts";
+import { setLruEntry } from "../../base/collections.ts";
+import { type Instant, minutes, seconds } from "../../base/units.ts";
+import type { LocalNameConflict } from "../../swim/host.ts";
 
 /** Maximum number of tracked addresses. The oldest is evicted first. */
 const maxAddresses = 16;

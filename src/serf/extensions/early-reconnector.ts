@@ -1,7 +1,7 @@
-import { setLruEntry } from "../../base/collections.js";
-import { type Instant, type Millis, minutes } from "../../base/units.js";
-import type { SerfContext } from "../context.js";
-import { isUsedByActiveMember } from "../reaper.js";
+import { setLruEntry } from "../../base/collections.ts";
+import { type Instant, type Millis, minutes } from "../../base/units.ts";
+import type { SerfContext } from "../context.ts";
+import { isUsedByActiveMember } from "../reaper.ts";
 
 /** Expected number of members that look for a failed member, besides those that declared it dead. */
 const extraReconnectors = 3;

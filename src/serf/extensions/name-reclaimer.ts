@@ -1,19 +1,19 @@
-import { type Address, formatAddress, isSameAddress } from "../../base/cluster/address.js";
-import { type Instant, type Millis, seconds } from "../../base/units.js";
-import type { LocalNameConflict } from "../../swim/host.js";
-import type { PreviousAddress } from "../../swim/local-state-broadcaster.js";
-import { isDeadOrLeft } from "../../swim/members/member.js";
-import type { SerfContext } from "../context.js";
+import { type Address, formatAddress, isSameAddress } from "../../base/cluster/address.ts";
+import { type Instant, type Millis, seconds } from "../../base/units.ts";
+import type { LocalNameConflict } from "../../swim/host.ts";
+import type { PreviousAddress } from "../../swim/local-state-broadcaster.ts";
+import { isDeadOrLeft } from "../../swim/members/member.ts";
+import type { SerfContext } from "../context.ts";
 import {
   type ConflictVote,
   NameConflictResolver,
   queryNameConflict,
-} from "../name-conflict-resolver.js";
+} from "../name-conflict-resolver.ts";
 import {
   type ConflictingAddress,
   ConflictingAddresses,
   shouldProbeAddress,
-} from "./conflicting-addresses.js";
+} from "./conflicting-addresses.ts";
 
 /** Delay before each successive conflict query, in gossip intervals. */
 const pollDelays = [2, 2, 10, 25, 50] as const;

@@ -1,13 +1,13 @@
-import { encryptionNotEnforcedMessage } from "../../base/cluster/key-report.js";
-import { catchOperatorError } from "../../base/errors.js";
-import type { StructuredLogger } from "../../base/log.js";
-import type { Bytes } from "../../base/units.js";
-import { emptyBytes } from "../../wire/bytes.js";
-import { DecodeError, tryDecode } from "../../wire/errors.js";
-import { Keyring } from "../../wire/keyring.js";
-import { decodeSerfMessage, encodeSerfMessage } from "../../wire/serf-codec.js";
-import type { KeyResponse } from "../../wire/serf-messages.js";
-import type { SerfBaseContext } from "../base-context.js";
+import { encryptionNotEnforcedMessage } from "../../base/cluster/key-report.ts";
+import { catchOperatorError } from "../../base/errors.ts";
+import type { StructuredLogger } from "../../base/log.ts";
+import type { Bytes } from "../../base/units.ts";
+import { emptyBytes } from "../../wire/bytes.ts";
+import { DecodeError, tryDecode } from "../../wire/errors.ts";
+import { Keyring } from "../../wire/keyring.ts";
+import { decodeSerfMessage, encodeSerfMessage } from "../../wire/serf-codec.ts";
+import type { KeyResponse } from "../../wire/serf-messages.ts";
+import type { SerfBaseContext } from "../base-context.ts";
 
 /** The operations that modify a keyring. */
 export const keyChangeOperations = ["install", "use", "remove"] as const;

@@ -1,5 +1,5 @@
 import { RE2JS } from "re2js";
-import { setLruEntry } from "../../base/collections.js";
+import { setLruEntry } from "../../base/collections.ts";
 
 /**
  * Maximum expression length. It matches Serf's default size limit for a whole query, including its

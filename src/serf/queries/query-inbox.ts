@@ -1,19 +1,19 @@
-import { OperatorError } from "../../base/errors.js";
-import type { Bytes, Instant } from "../../base/units.js";
-import { DecodeError, tryDecode } from "../../wire/errors.js";
-import { decodeQueryFilter } from "../../wire/serf-codec.js";
-import { type QueryMessage, queryFlagAck, queryFlagNoBroadcast } from "../../wire/serf-messages.js";
-import type { SerfBaseContext } from "../base-context.js";
-import { DedupBuffer, recordDroppedMessage } from "../dedup-buffer.js";
-import { acceptAll } from "../remote-filter.js";
-import { InternalQueryHandler, isInternalQuery } from "./internal-queries.js";
-import { estimateRegexCost, PatternCache } from "./pattern-cache.js";
+import { OperatorError } from "../../base/errors.ts";
+import type { Bytes, Instant } from "../../base/units.ts";
+import { DecodeError, tryDecode } from "../../wire/errors.ts";
+import { decodeQueryFilter } from "../../wire/serf-codec.ts";
+import { type QueryMessage, queryFlagAck, queryFlagNoBroadcast } from "../../wire/serf-messages.ts";
+import type { SerfBaseContext } from "../base-context.ts";
+import { DedupBuffer, recordDroppedMessage } from "../dedup-buffer.ts";
+import { acceptAll } from "../remote-filter.ts";
+import { InternalQueryHandler, isInternalQuery } from "./internal-queries.ts";
+import { estimateRegexCost, PatternCache } from "./pattern-cache.ts";
 import {
   type QueryReplyDeps,
   type QueryReplyTarget,
   sendQueryAck,
   sendQueryResponse,
-} from "./query-replies.js";
+} from "./query-replies.ts";
 
 /** Maximum number of query IDs kept for deduplication, across all Lamport times. */
 const maxBufferedQueries = 65_536;

@@ -1,13 +1,13 @@
-import type { Address } from "../../base/cluster/address.js";
-import type { Member } from "../../base/cluster/member.js";
-import { randomIntBelow } from "../../base/random.js";
-import type { Bytes } from "../../base/units.js";
-import { isValidIpLength } from "../../wire/bytes.js";
-import { encodeSerfMessage } from "../../wire/serf-codec.js";
-import { type QueryMessage, queryFlagAck, type RelayMessage } from "../../wire/serf-messages.js";
-import type { SerfBaseContext } from "../base-context.js";
-import type { Membership } from "../membership.js";
-import { findResponseSizeError } from "../packet-size.js";
+import type { Address } from "../../base/cluster/address.ts";
+import type { Member } from "../../base/cluster/member.ts";
+import { randomIntBelow } from "../../base/random.ts";
+import type { Bytes } from "../../base/units.ts";
+import { isValidIpLength } from "../../wire/bytes.ts";
+import { encodeSerfMessage } from "../../wire/serf-codec.ts";
+import { type QueryMessage, queryFlagAck, type RelayMessage } from "../../wire/serf-messages.ts";
+import type { SerfBaseContext } from "../base-context.ts";
+import type { Membership } from "../membership.ts";
+import { findResponseSizeError } from "../packet-size.ts";
 
 /*
  * Sends query acks and responses to the originator, both directly and through any relays that it

@@ -1,14 +1,14 @@
-import type { Member, MemberEventKind } from "../../base/cluster/member.js";
-import { scheduleRepeating, type TimerScheduler } from "../../base/time/timers.js";
-import type { Instant, Millis } from "../../base/units.js";
-import type { LamportTime } from "../../wire/serf-messages.js";
-import type { LamportClock } from "../lamport-clock.js";
+import type { Member, MemberEventKind } from "../../base/cluster/member.ts";
+import { scheduleRepeating, type TimerScheduler } from "../../base/time/timers.ts";
+import type { Instant, Millis } from "../../base/units.ts";
+import type { LamportTime } from "../../wire/serf-messages.ts";
+import type { LamportClock } from "../lamport-clock.ts";
 import {
   coversSkippedEvents,
   type SnapshotClockKind,
   type SnapshotRecord,
   type SnapshotState,
-} from "./snapshot.js";
+} from "./snapshot.ts";
 
 /**
  * Whether a node that leaves is expected back, as when its service is restarted. Only a permanent

@@ -3,7 +3,7 @@ import {
   parseSnapshotRecord,
   SnapshotAccumulator,
   type SnapshotState,
-} from "./snapshot.js";
+} from "./snapshot.ts";
 
 /** The result of replaying a snapshot file. */
 export interface SnapshotReplay extends SnapshotState {

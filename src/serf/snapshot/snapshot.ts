@@ -1,5 +1,5 @@
-import { type Address, formatAddress, parseIp } from "../../base/cluster/address.js";
-import type { LamportTime } from "../../wire/serf-messages.js";
+import { type Address, formatAddress, parseIp } from "../../base/cluster/address.ts";
+import type { LamportTime } from "../../wire/serf-messages.ts";
 
 /** One line of a snapshot file. */
 export type SnapshotRecord =

@@ -1,18 +1,18 @@
-import type { Address } from "../../base/cluster/address.js";
-import { assert } from "../../base/errors.js";
-import { SeededRandom } from "../../base/random.js";
-import { DeadlineQueue } from "../../base/time/deadline-queue.js";
-import type { Bytes, Instant, Millis } from "../../base/units.js";
-import { type SerfConfig, serfDefaults } from "../../serf/config.js";
-import type { SerfEvent, SerfOutput } from "../../serf/events.js";
-import type { Serf } from "../../serf/serf.js";
-import { timingProfiles } from "../../swim/config.js";
-import { defaultNetworkConditions, type NetworkConditions, SimulatedNetwork } from "./network.js";
-import { SharedSerfState } from "./shared-member-list.js";
-import { addressToInt, type SimNode, SimNodeTable } from "./sim-node-table.js";
-import { SimProcess, type SimProcessOptions } from "./sim-process.js";
-import { SimulatedTcp } from "./tcp.js";
-import type { DiskStateAfterCrash } from "./virtual-disk.js";
+import type { Address } from "../../base/cluster/address.ts";
+import { assert } from "../../base/errors.ts";
+import { SeededRandom } from "../../base/random.ts";
+import { DeadlineQueue } from "../../base/time/deadline-queue.ts";
+import type { Bytes, Instant, Millis } from "../../base/units.ts";
+import { type SerfConfig, serfDefaults } from "../../serf/config.ts";
+import type { SerfEvent, SerfOutput } from "../../serf/events.ts";
+import type { Serf } from "../../serf/serf.ts";
+import { timingProfiles } from "../../swim/config.ts";
+import { defaultNetworkConditions, type NetworkConditions, SimulatedNetwork } from "./network.ts";
+import { SharedSerfState } from "./shared-member-list.ts";
+import { addressToInt, type SimNode, SimNodeTable } from "./sim-node-table.ts";
+import { SimProcess, type SimProcessOptions } from "./sim-process.ts";
+import { SimulatedTcp } from "./tcp.ts";
+import type { DiskStateAfterCrash } from "./virtual-disk.ts";
 
 export type { SimNode };
 

@@ -1,4 +1,4 @@
-import type { MemberRecordTable } from "../../base/record-map.js";
+import type { MemberRecordTable } from "../../base/record-map.ts";
 
 /**
  * A map layered over a shared, immutable base map. It uses memory only for entries that differ from

@@ -1,6 +1,6 @@
-import { binarySearch } from "../../base/collections.js";
-import type { Bytes } from "../../base/units.js";
-import { bytesEqualNative, concatBytes } from "../../wire/bytes.js";
+import { binarySearch } from "../../base/collections.ts";
+import type { Bytes } from "../../base/units.ts";
+import { bytesEqualNative, concatBytes } from "../../wire/bytes.ts";
 
 /**
  * A list of pre-encoded values in one contiguous buffer, shared by many nodes. The values are

@@ -1,5 +1,5 @@
-import { type RandomSource, randomIntBelow } from "../../base/random.js";
-import type { Bytes, Instant, Millis } from "../../base/units.js";
+import { type RandomSource, randomIntBelow } from "../../base/random.ts";
+import type { Bytes, Instant, Millis } from "../../base/units.ts";
 
 /** Baseline network behaviour when no fault is injected. */
 export interface NetworkConditions {

@@ -1,24 +1,24 @@
-import type { Address } from "../../base/cluster/address.js";
-import type { Instant } from "../../base/units.js";
-import type { SerfConfig, SerfStores } from "../../serf/config.js";
-import type { EmittedMemberState } from "../../serf/events.js";
+import type { Address } from "../../base/cluster/address.ts";
+import type { Instant } from "../../base/units.ts";
+import type { SerfConfig, SerfStores } from "../../serf/config.ts";
+import type { EmittedMemberState } from "../../serf/events.ts";
 import {
   createVersionVector,
   type MembershipRecord,
   toSerfMember,
-} from "../../serf/membership-record.js";
-import { encodeLocalTags } from "../../serf/tags.js";
-import { type MemberRecord, type SwimMember, toPushNodeState } from "../../swim/members/member.js";
-import type { MemberStore, ProbeOrderList } from "../../swim/members/member-store.js";
-import { CopyOnWriteMap } from "./copy-on-write-map.js";
-import { PreEncodedList } from "./encoded-list.js";
+} from "../../serf/membership-record.ts";
+import { encodeLocalTags } from "../../serf/tags.ts";
+import { type MemberRecord, type SwimMember, toPushNodeState } from "../../swim/members/member.ts";
+import type { MemberStore, ProbeOrderList } from "../../swim/members/member-store.ts";
+import { CopyOnWriteMap } from "./copy-on-write-map.ts";
+import { PreEncodedList } from "./encoded-list.ts";
 import {
   createMemberStateEncodingCache,
   createSharedPushPullCodec,
   createSharedSerfStateCodec,
   encodeMemberState,
   encodeStatusLtime,
-} from "./shared-state-codecs.js";
+} from "./shared-state-codecs.ts";
 
 /**
  * An initial member list, all alive, shared copy-on-write by every simulated node. Each node stores

@@ -1,33 +1,33 @@
-import { InvariantError } from "../../base/errors.js";
-import type { Bytes } from "../../base/units.js";
-import type { MembershipRecord } from "../../serf/membership-record.js";
-import type { SerfStateCodec } from "../../serf/state-codec.js";
-import { defaultPushPullCodec, type PushPullCodec } from "../../swim/members/push-pull-codec.js";
-import { concatBytes, emptyBytes } from "../../wire/bytes.js";
-import { enforceCountLimit } from "../../wire/field-layouts.js";
-import { maxPushPullMembers } from "../../wire/limits.js";
-import { MsgpackReader, maxLamportTime } from "../../wire/msgpack-reader.js";
-import { sharedMsgpackWriter } from "../../wire/msgpack-writer.js";
-import { decodeSerfMessage } from "../../wire/serf-codec.js";
+import { InvariantError } from "../../base/errors.ts";
+import type { Bytes } from "../../base/units.ts";
+import type { MembershipRecord } from "../../serf/membership-record.ts";
+import type { SerfStateCodec } from "../../serf/state-codec.ts";
+import { defaultPushPullCodec, type PushPullCodec } from "../../swim/members/push-pull-codec.ts";
+import { concatBytes, emptyBytes } from "../../wire/bytes.ts";
+import { enforceCountLimit } from "../../wire/field-layouts.ts";
+import { maxPushPullMembers } from "../../wire/limits.ts";
+import { MsgpackReader, maxLamportTime } from "../../wire/msgpack-reader.ts";
+import { sharedMsgpackWriter } from "../../wire/msgpack-writer.ts";
+import { decodeSerfMessage } from "../../wire/serf-codec.ts";
 import {
   type LamportTime,
   serfPushPullSchema,
   serfPushPullType,
-} from "../../wire/serf-messages.js";
+} from "../../wire/serf-messages.ts";
 import {
   pushNodeStateLayout,
   pushPullHeaderLayout,
   readPushNodeStates,
   sealStreamFrame,
-} from "../../wire/stream.js";
-import { encodeWithLayout, type FieldLayout, StructLayout } from "../../wire/struct.js";
-import { messageTypes, type PushNodeState } from "../../wire/swim-messages.js";
-import type { CopyOnWriteMap } from "./copy-on-write-map.js";
+} from "../../wire/stream.ts";
+import { encodeWithLayout, type FieldLayout, StructLayout } from "../../wire/struct.ts";
+import { messageTypes, type PushNodeState } from "../../wire/swim-messages.ts";
+import type { CopyOnWriteMap } from "./copy-on-write-map.ts";
 import {
   type PreEncodedList,
   PreEncodedListMatcher,
   type PreEncodedListPatch,
-} from "./encoded-list.js";
+} from "./encoded-list.ts";
 
 /*
  * Push/pull codecs for simulated nodes that share one member list (`SharedMemberList`).

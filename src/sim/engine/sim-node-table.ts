@@ -1,6 +1,6 @@
-import type { Address } from "../../base/cluster/address.js";
-import type { SimProcess } from "./sim-process.js";
-import { VirtualDisk } from "./virtual-disk.js";
+import type { Address } from "../../base/cluster/address.ts";
+import type { SimProcess } from "./sim-process.ts";
+import { VirtualDisk } from "./virtual-disk.ts";
 
 /** A simulated node. Its name and disk persist across restarts. */
 export interface SimNode {

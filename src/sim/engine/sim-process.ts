@@ -1,14 +1,14 @@
-import type { Address } from "../../base/cluster/address.js";
-import { assert, catchOperatorError } from "../../base/errors.js";
-import type { StructuredLogger } from "../../base/log.js";
-import type { RandomSource } from "../../base/random.js";
-import type { TimerCallback } from "../../base/time/timers.js";
-import type { Bytes, Instant } from "../../base/units.js";
-import type { SerfConfig } from "../../serf/config.js";
-import type { SerfOutput } from "../../serf/events.js";
-import { Serf } from "../../serf/serf.js";
-import type { SnapshotState } from "../../serf/snapshot/snapshot.js";
-import type { JoinResult } from "../../swim/join.js";
+import type { Address } from "../../base/cluster/address.ts";
+import { assert, catchOperatorError } from "../../base/errors.ts";
+import type { StructuredLogger } from "../../base/log.ts";
+import type { RandomSource } from "../../base/random.ts";
+import type { TimerCallback } from "../../base/time/timers.ts";
+import type { Bytes, Instant } from "../../base/units.ts";
+import type { SerfConfig } from "../../serf/config.ts";
+import type { SerfOutput } from "../../serf/events.ts";
+import { Serf } from "../../serf/serf.ts";
+import type { SnapshotState } from "../../serf/snapshot/snapshot.ts";
+import type { JoinResult } from "../../swim/join.ts";
 
 /**
  * Size of the UDP receive buffer (Linux rmem_max). While the process is not reading, further

@@ -1,11 +1,11 @@
-import { type Address, formatAddress } from "../../base/cluster/address.js";
-import { assert } from "../../base/errors.js";
-import { type RandomSource, randomIntBelow } from "../../base/random.js";
-import type { Bytes, Instant, Millis } from "../../base/units.js";
-import type { StreamId } from "../../swim/host.js";
-import type { SimulatedNetwork } from "./network.js";
-import type { SimNodeTable } from "./sim-node-table.js";
-import type { SimProcess } from "./sim-process.js";
+import { type Address, formatAddress } from "../../base/cluster/address.ts";
+import { assert } from "../../base/errors.ts";
+import { type RandomSource, randomIntBelow } from "../../base/random.ts";
+import type { Bytes, Instant, Millis } from "../../base/units.ts";
+import type { StreamId } from "../../swim/host.ts";
+import type { SimulatedNetwork } from "./network.ts";
+import type { SimNodeTable } from "./sim-node-table.ts";
+import type { SimProcess } from "./sim-process.ts";
 
 /** The simulator services that the TCP model depends on. */
 interface TcpDeps {

@@ -1,12 +1,12 @@
-import { type RandomSource, randomIntBelow } from "../../base/random.js";
-import type { Instant, Millis } from "../../base/units.js";
+import { type RandomSource, randomIntBelow } from "../../base/random.ts";
+import type { Instant, Millis } from "../../base/units.ts";
 import {
   formatCompactedSnapshot,
   formatSnapshotRecord,
   getCompactionThresholdBytes,
   type SnapshotRecord,
-} from "../../serf/snapshot/snapshot.js";
-import { replaySnapshot, type SnapshotReplay } from "../../serf/snapshot/snapshot-replay.js";
+} from "../../serf/snapshot/snapshot.ts";
+import { replaySnapshot, type SnapshotReplay } from "../../serf/snapshot/snapshot-replay.ts";
 
 /** Maximum time for which lines are buffered, matching the agent's snapshot file. */
 const flushInterval: Millis = 500;

@@ -1,5 +1,5 @@
 import uPlot from "uplot";
-import type { Plot, PlotAxis, PlotSeries } from "../report/plots.js";
+import type { Plot, PlotAxis, PlotSeries } from "../report/plots.ts";
 
 /** A series with its stroke colour for the current colour scheme. */
 type StrokedSeries = PlotSeries & { readonly stroke: string };

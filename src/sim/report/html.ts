@@ -1,12 +1,12 @@
 import { accessSync, constants, readFileSync, statSync } from "node:fs";
 import { dirname } from "node:path";
-import { getErrorMessage, OperatorError } from "../../base/errors.js";
-import { writeAndRenameSync } from "../../system/files/write-and-rename.js";
-import type { DetectionSummary } from "../engine/scenario/summary.js";
-import type { ClusterSizeResult } from "./job.js";
-import { buildPlots, type Plot } from "./plots.js";
-import type { ReportTable } from "./tables.js";
-import { formatCount, formatSimTime, formatTrafficBytes } from "./units.js";
+import { getErrorMessage, OperatorError } from "../../base/errors.ts";
+import { writeAndRenameSync } from "../../system/files/write-and-rename.ts";
+import type { DetectionSummary } from "../engine/scenario/summary.ts";
+import type { ClusterSizeResult } from "./job.ts";
+import { buildPlots, type Plot } from "./plots.ts";
+import type { ReportTable } from "./tables.ts";
+import { formatCount, formatSimTime, formatTrafficBytes } from "./units.ts";
 
 /** The content of an HTML report. */
 interface HtmlReport {

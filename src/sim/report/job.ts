@@ -1,7 +1,7 @@
-import type { Millis } from "../../base/units.js";
-import type { timingProfiles } from "../../swim/config.js";
-import type { Scenario } from "../engine/scenario/run.js";
-import type { ClusterSizeSummary } from "../engine/scenario/summary.js";
+import type { Millis } from "../../base/units.ts";
+import type { timingProfiles } from "../../swim/config.ts";
+import type { Scenario } from "../engine/scenario/run.ts";
+import type { ClusterSizeSummary } from "../engine/scenario/summary.ts";
 
 export type ProfileName = keyof typeof timingProfiles;
 

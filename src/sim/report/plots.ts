@@ -1,6 +1,6 @@
-import type { PercentileCurve } from "../engine/scenario/quantiles.js";
-import type { ClusterSizeResult } from "./job.js";
-import { formatCount } from "./units.js";
+import type { PercentileCurve } from "../engine/scenario/quantiles.ts";
+import type { ClusterSizeResult } from "./job.ts";
+import { formatCount } from "./units.ts";
 
 /**
  * A plot as the report's script renders it. Every series has a value or null for each of {@link

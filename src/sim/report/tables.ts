@@ -1,5 +1,5 @@
-import type { DetectionSummary, DisseminationSummary } from "../engine/scenario/summary.js";
-import type { ClusterSizeResult } from "./job.js";
+import type { DetectionSummary, DisseminationSummary } from "../engine/scenario/summary.ts";
+import type { ClusterSizeResult } from "./job.ts";
 import {
   formatCount,
   formatMedianWithRange,
@@ -8,7 +8,7 @@ import {
   formatSimTime,
   formatTrafficBytes,
   missingValuePlaceholder,
-} from "./units.js";
+} from "./units.ts";
 
 /** A table of results with one row per cluster size. */
 export interface ReportTable {

@@ -1,5 +1,5 @@
-import type { Millis } from "../../base/units.js";
-import type { MedianMinMax } from "../engine/scenario/quantiles.js";
+import type { Millis } from "../../base/units.ts";
+import type { MedianMinMax } from "../engine/scenario/quantiles.ts";
 
 /** Placeholder for a missing value. */
 export const missingValuePlaceholder = "–";

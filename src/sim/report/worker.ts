@@ -1,15 +1,15 @@
 import { parentPort, workerData } from "node:worker_threads";
-import { assert } from "../../base/errors.js";
-import { timingProfiles } from "../../swim/config.js";
-import { sumBy } from "../engine/scenario/quantiles.js";
-import { runScenario, type ScenarioReport } from "../engine/scenario/run.js";
-import { summariseRuns } from "../engine/scenario/summary.js";
+import { assert } from "../../base/errors.ts";
+import { timingProfiles } from "../../swim/config.ts";
+import { sumBy } from "../engine/scenario/quantiles.ts";
+import { runScenario, type ScenarioReport } from "../engine/scenario/run.ts";
+import { summariseRuns } from "../engine/scenario/summary.ts";
 import type {
   ClusterSizeResult,
   PerClusterScenarioParams,
   SimulationJob,
   WorkerMessage,
-} from "./job.js";
+} from "./job.ts";
 
 /** Minimum interval between progress messages, in wall-clock milliseconds. */
 const progressInterval = 100;

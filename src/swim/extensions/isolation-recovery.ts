@@ -1,8 +1,8 @@
-import type { Instant } from "../../base/units.js";
-import type { SwimContext } from "../context.js";
-import { pushPullWithRandomPeer } from "../push-pull.js";
-import { createDeadMessage } from "../suspect-dead.js";
-import { isolationThresholdIntervals, type UnconfirmedFailure } from "./isolation.js";
+import type { Instant } from "../../base/units.ts";
+import type { SwimContext } from "../context.ts";
+import { pushPullWithRandomPeer } from "../push-pull.ts";
+import { createDeadMessage } from "../suspect-dead.ts";
+import { isolationThresholdIntervals, type UnconfirmedFailure } from "./isolation.ts";
 
 /**
  * Maximum number of pings sent, after contact resumes, to a member that was declared dead during

@@ -1,5 +1,5 @@
-import type { Instant } from "../../base/units.js";
-import type { MemberRecord, ReadonlyMemberRecord } from "../members/member.js";
+import type { Instant } from "../../base/units.ts";
+import type { MemberRecord, ReadonlyMemberRecord } from "../members/member.ts";
 
 /*
  * Isolation check: an extension of SWIM that Serf does not have. It adds nothing to the wire

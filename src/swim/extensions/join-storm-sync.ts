@@ -1,6 +1,6 @@
-import { type Instant, type Millis, seconds } from "../../base/units.js";
-import type { SwimBaseContext } from "../base-context.js";
-import { getPacketBudgetBytes } from "../transport/packet-budget.js";
+import { type Instant, type Millis, seconds } from "../../base/units.ts";
+import type { SwimBaseContext } from "../base-context.ts";
+import { getPacketBudgetBytes } from "../transport/packet-budget.ts";
 
 /**
  * Number of joins between two push/pulls that must be exceeded for them to count as a join storm.

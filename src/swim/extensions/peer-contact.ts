@@ -1,7 +1,7 @@
-import { isSameAddress } from "../../base/cluster/address.js";
-import type { PacketMessage, PingMessage, StreamMessage } from "../../wire/swim-messages.js";
-import { isValidAliveMessage } from "../alive.js";
-import type { SwimBaseContext } from "../base-context.js";
+import { isSameAddress } from "../../base/cluster/address.ts";
+import type { PacketMessage, PingMessage, StreamMessage } from "../../wire/swim-messages.ts";
+import { isValidAliveMessage } from "../alive.ts";
+import type { SwimBaseContext } from "../base-context.ts";
 
 /*
  * Decides which messages show that another member can reach this node, and so end an isolation (see

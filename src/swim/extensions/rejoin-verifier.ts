@@ -1,8 +1,8 @@
-import { formatAddress } from "../../base/cluster/address.js";
-import type { Instant } from "../../base/units.js";
-import type { AliveMessage } from "../../wire/swim-messages.js";
-import type { SwimBaseContext } from "../base-context.js";
-import type { NameProbeCallback, NodeIdentityProbe } from "./address-change/name-probe.js";
+import { formatAddress } from "../../base/cluster/address.ts";
+import type { Instant } from "../../base/units.ts";
+import type { AliveMessage } from "../../wire/swim-messages.ts";
+import type { SwimBaseContext } from "../base-context.ts";
+import type { NameProbeCallback, NodeIdentityProbe } from "./address-change/name-probe.ts";
 
 /** Maximum number of probes in flight. It limits the burst after a long partition has healed. */
 const maxProbes = 64;

@@ -1,7 +1,7 @@
-import { type Address, unmapIpv4 } from "../../base/cluster/address.js";
-import { hash32 } from "../../base/random.js";
-import { isDeadOrLeft, type ReadonlyMemberRecord, type SwimMember } from "../members/member.js";
-import type { MemberTable } from "../members/member-table.js";
+import { type Address, unmapIpv4 } from "../../base/cluster/address.ts";
+import { hash32 } from "../../base/random.ts";
+import { isDeadOrLeft, type ReadonlyMemberRecord, type SwimMember } from "../members/member.ts";
+import type { MemberTable } from "../members/member-table.ts";
 
 /** Number of successors to which each node holds a connection (see connection-watcher.ts). */
 export const watchedSuccessorCount = 3;

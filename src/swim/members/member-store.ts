@@ -1,6 +1,6 @@
-import { type MemberRecordTable, UnsharedMemberRecordTable } from "../../base/record-map.js";
-import type { MemberRecord } from "./member.js";
-import { defaultPushPullCodec, type PushPullCodec } from "./push-pull-codec.js";
+import { type MemberRecordTable, UnsharedMemberRecordTable } from "../../base/record-map.ts";
+import type { MemberRecord } from "./member.ts";
+import { defaultPushPullCodec, type PushPullCodec } from "./push-pull-codec.ts";
 
 /**
  * Backing storage for the member table. It may be prepopulated, including the local node, and may

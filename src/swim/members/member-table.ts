@@ -1,15 +1,15 @@
-import { type RandomSource, randomIntBelow } from "../../base/random.js";
-import type { MemberRecordTable } from "../../base/record-map.js";
-import type { Bytes, Instant, Millis } from "../../base/units.js";
-import type { NodeState } from "../../wire/swim-messages.js";
+import { type RandomSource, randomIntBelow } from "../../base/random.ts";
+import type { MemberRecordTable } from "../../base/record-map.ts";
+import type { Bytes, Instant, Millis } from "../../base/units.ts";
+import type { NodeState } from "../../wire/swim-messages.ts";
 import {
   isDeadOrLeft,
   type MemberRecord,
   type ReadonlyMemberRecord,
   type SwimMember,
-} from "./member.js";
-import { createMemberStore, type ProbeOrderList } from "./member-store.js";
-import { ProbeOrder } from "./probe-order.js";
+} from "./member.ts";
+import { createMemberStore, type ProbeOrderList } from "./member-store.ts";
+import { ProbeOrder } from "./probe-order.ts";
 
 /**
  * How long dead and left members stay in the table, as a multiple of `gossipToTheDeadTime`. It is

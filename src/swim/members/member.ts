@@ -1,7 +1,7 @@
-import type { Address } from "../../base/cluster/address.js";
-import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
-import type { AliveMessage, NodeState, PushNodeState } from "../../wire/swim-messages.js";
-import type { Suspicion } from "../suspicion.js";
+import type { Address } from "../../base/cluster/address.ts";
+import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.ts";
+import type { AliveMessage, NodeState, PushNodeState } from "../../wire/swim-messages.ts";
+import type { Suspicion } from "../suspicion.ts";
 
 /**
  * SWIM's view of one member. It is read-only for the delegate.

@@ -1,6 +1,6 @@
-import { type RandomSource, randomIntBelow } from "../../base/random.js";
-import type { ReadonlyMemberRecord } from "./member.js";
-import type { ProbeOrderList } from "./member-store.js";
+import { type RandomSource, randomIntBelow } from "../../base/random.ts";
+import type { ReadonlyMemberRecord } from "./member.ts";
+import type { ProbeOrderList } from "./member-store.ts";
 
 /**
  * The number of probes that a round may spend on members that joined during it, as a fraction of

@@ -1,12 +1,12 @@
-import type { Bytes } from "../../base/units.js";
+import type { Bytes } from "../../base/units.ts";
 import {
   encodeStreamMessage,
   type MemberListReader,
   readPushNodeStates,
   type StreamSealOptions,
-} from "../../wire/stream.js";
-import type { PushNodeState } from "../../wire/swim-messages.js";
-import { type ReadonlyMemberRecord, toPushNodeState } from "./member.js";
+} from "../../wire/stream.ts";
+import type { PushNodeState } from "../../wire/swim-messages.ts";
+import { type ReadonlyMemberRecord, toPushNodeState } from "./member.ts";
 
 /** A push/pull that has not been encoded yet. It is valid only until the member table changes. */
 export interface OutgoingPushPull {

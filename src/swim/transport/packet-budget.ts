@@ -1,6 +1,6 @@
-import { compoundOverheadBytes, compoundPartOverheadBytes } from "../../wire/compound.js";
-import { checksumBytes, getEnvelopeOverheadBytes } from "../../wire/envelope.js";
-import type { SwimConfig } from "../config.js";
+import { compoundOverheadBytes, compoundPartOverheadBytes } from "../../wire/compound.ts";
+import { checksumBytes, getEnvelopeOverheadBytes } from "../../wire/envelope.ts";
+import type { SwimConfig } from "../config.ts";
 
 /** The settings that determine how much data fits in a packet. */
 export type PacketSizeConfig = Pick<SwimConfig, "keyring" | "maxPacketBytes">;

@@ -1,5 +1,5 @@
-import { type Address, formatIp } from "../../base/cluster/address.js";
-import type { ErrorMessage, StreamMessage } from "../../wire/swim-messages.js";
+import { type Address, formatIp } from "../../base/cluster/address.ts";
+import type { ErrorMessage, StreamMessage } from "../../wire/swim-messages.ts";
 
 /** Agents recognise a refusal by this text, so it is part of the protocol and must not be reworded. */
 const refusalPrefix = "refused gossip from the public address ";

@@ -1,10 +1,10 @@
 import fs, { type Stats } from "node:fs";
 import { rename, rm, stat } from "node:fs/promises";
 import { promisify } from "node:util";
-import { ignoreMissingFile } from "../../base/system-errors.js";
-import type { Bytes } from "../../base/units.js";
-import { type Awaitable, type FileSteps, runSteps, runStepsSync } from "./file-steps.js";
-import { withWriteSlot } from "./write-slots.js";
+import { ignoreMissingFile } from "../../base/system-errors.ts";
+import type { Bytes } from "../../base/units.ts";
+import { type Awaitable, type FileSteps, runSteps, runStepsSync } from "./file-steps.ts";
+import { withWriteSlot } from "./write-slots.ts";
 
 /** The system calls of {@link FileSteps} that can wait for a disk. Each must be yielded. */
 export interface FileCalls {

@@ -1,4 +1,4 @@
-import { OperatorError } from "../../base/errors.js";
+import { OperatorError } from "../../base/errors.ts";
 
 /** Maximum number of quarantined copies of one file. */
 const maxQuarantinedFiles = 16;

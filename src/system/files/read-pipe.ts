@@ -1,7 +1,7 @@
 import { closeSync, constants, openSync, readSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { OperatorError } from "../../base/errors.js";
-import { getErrnoCode } from "../../base/system-errors.js";
+import { OperatorError } from "../../base/errors.ts";
+import { getErrnoCode } from "../../base/system-errors.ts";
 
 /** The pipe is polled because epoll does not report a writer that closed it before it was opened. */
 const pollIntervalMs = 1;

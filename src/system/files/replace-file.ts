@@ -10,11 +10,11 @@ import {
   unlinkSync,
 } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
-import { getErrnoCode } from "../../base/system-errors.js";
-import { trySyscall } from "../paths.js";
-import { blockingCalls, type FileCalls, threadPoolCalls } from "./file-calls.js";
-import { type FileSteps, getResult, runSteps, runStepsSync } from "./file-steps.js";
-import { requiresInPlaceWrite, rewriteFile } from "./write-in-place.js";
+import { getErrnoCode } from "../../base/system-errors.ts";
+import { trySyscall } from "../paths.ts";
+import { blockingCalls, type FileCalls, threadPoolCalls } from "./file-calls.ts";
+import { type FileSteps, getResult, runSteps, runStepsSync } from "./file-steps.ts";
+import { requiresInPlaceWrite, rewriteFile } from "./write-in-place.ts";
 
 /**
  * Determines the permissions of a replaced file. `owner` always sets mode 0600. `as before` keeps

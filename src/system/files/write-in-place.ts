@@ -1,8 +1,8 @@
 import { constants, fstatSync } from "node:fs";
-import { OperatorError } from "../../base/errors.js";
-import type { Bytes } from "../../base/units.js";
-import { type FileCalls, threadPoolCalls, type WriteRange } from "./file-calls.js";
-import { type Awaitable, type FileSteps, getResult, runSteps } from "./file-steps.js";
+import { OperatorError } from "../../base/errors.ts";
+import type { Bytes } from "../../base/units.ts";
+import { type FileCalls, threadPoolCalls, type WriteRange } from "./file-calls.ts";
+import { type Awaitable, type FileSteps, getResult, runSteps } from "./file-steps.ts";
 
 /** The methods of a `FileHandle` that overwrite a file. */
 interface WritableFile {

@@ -5,8 +5,8 @@
  */
 import { stat, statfs } from "node:fs/promises";
 import { dirname } from "node:path";
-import { setLruEntry } from "../../base/collections.js";
-import { parseThreadPoolSize } from "../processes/thread-pool.js";
+import { setLruEntry } from "../../base/collections.ts";
+import { parseThreadPoolSize } from "../processes/thread-pool.ts";
 
 /** Identifies a file system (`st_dev`). */
 type DeviceId = number;

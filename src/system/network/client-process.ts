@@ -1,20 +1,20 @@
 import type { Socket } from "node:net";
-import { formatIp, parseScopedIp } from "../../base/cluster/address.js";
+import { formatIp, parseScopedIp } from "../../base/cluster/address.ts";
 import {
   listChildProcessesSync,
   listProcesses,
   listProcessTree,
   type ProcessEntry,
-} from "../processes/processes.js";
-import { isAmbiguousUid } from "../processes/user-namespace.js";
-import { findSocketHolder } from "./socket-holder.js";
+} from "../processes/processes.ts";
+import { isAmbiguousUid } from "../processes/user-namespace.ts";
+import { findSocketHolder } from "./socket-holder.ts";
 import {
   parseSocketTable,
   readSocketTable,
   type SocketAddress,
   type SocketTableRow,
   tcpStates,
-} from "./socket-table.js";
+} from "./socket-table.ts";
 
 /** A client may close its sending side right after its request. */
 const clientStates = [tcpStates.established, tcpStates.finWait1, tcpStates.finWait2];

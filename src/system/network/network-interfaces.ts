@@ -1,5 +1,5 @@
 import { constants, networkInterfaces } from "node:os";
-import { getErrorMessage, OperatorError, runIgnoringOperatorError } from "../../base/errors.js";
+import { getErrorMessage, OperatorError, runIgnoringOperatorError } from "../../base/errors.ts";
 
 type NetworkInterfaces = ReturnType<typeof networkInterfaces>;
 

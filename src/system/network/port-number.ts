@@ -1,4 +1,4 @@
-import { readTextFileIfExists } from "../files/read-text.js";
+import { readTextFileIfExists } from "../files/read-text.ts";
 
 /**
  * Go's built-in service names, which also work without /etc/services, as in minimal container

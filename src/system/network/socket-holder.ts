@@ -4,8 +4,8 @@ import {
   readProcessName,
   readProcStatusNumbers,
   yieldIfDue,
-} from "../processes/processes.js";
-import { readSocketInodes, type SocketTableRow } from "./socket-table.js";
+} from "../processes/processes.ts";
+import { readSocketInodes, type SocketTableRow } from "./socket-table.ts";
 
 interface HolderSearch {
   readonly holder?: ProcessEntry;

@@ -1,8 +1,8 @@
 import { readdirSync, readlinkSync } from "node:fs";
-import { formatIp } from "../../base/cluster/address.js";
-import { getErrnoCode } from "../../base/system-errors.js";
-import { trySyscall } from "../paths.js";
-import { mapInSlices, readProcFileSync, readProcTable } from "../processes/processes.js";
+import { formatIp } from "../../base/cluster/address.ts";
+import { getErrnoCode } from "../../base/system-errors.ts";
+import { trySyscall } from "../paths.ts";
+import { mapInSlices, readProcFileSync, readProcTable } from "../processes/processes.ts";
 
 export interface SocketAddress {
   /** IP address in canonical form. IPv4-mapped addresses are given as IPv4. */

@@ -1,5 +1,5 @@
-import { CoalescedTask } from "../../base/coalesced-task.js";
-import type { Bytes } from "../../base/units.js";
+import { CoalescedTask } from "../../base/coalesced-task.ts";
+import type { Bytes } from "../../base/units.ts";
 
 /** Everything that was appended since the previous batch. */
 export interface WriteBatch {

@@ -1,7 +1,7 @@
-import { formatSystemError } from "../../base/system-errors.js";
-import type { Bytes } from "../../base/units.js";
-import { BackgroundWriter, type WriteBatch } from "./background-writer.js";
-import { type OutputFile, writeAllBytes } from "./output-file.js";
+import { formatSystemError } from "../../base/system-errors.ts";
+import type { Bytes } from "../../base/units.ts";
+import { BackgroundWriter, type WriteBatch } from "./background-writer.ts";
+import { type OutputFile, writeAllBytes } from "./output-file.ts";
 
 /** Formats a newline-terminated notice that `count` log lines were lost. */
 export type LostLinesFormatter = (count: number, reason: string) => string;

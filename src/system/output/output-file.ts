@@ -1,7 +1,7 @@
 import { close, fchmod, fstatSync, fsync, ftruncate, open, write } from "node:fs";
 import { promisify } from "node:util";
-import type { Bytes } from "../../base/units.js";
-import { withWriteSlot, writeSlots } from "../files/write-slots.js";
+import type { Bytes } from "../../base/units.ts";
+import { withWriteSlot, writeSlots } from "../files/write-slots.ts";
 
 /** A file that stays open for appending. All methods reject with system errors. */
 export interface OutputFile {

@@ -2,8 +2,8 @@
  * Ends a process that writes in the background. An `exit` listener could not flush its files in
  * order, because only the event loop learns the result of the write in flight.
  */
-import type { Millis } from "../../base/units.js";
-import { closeBackgroundWriters } from "./background-writer.js";
+import type { Millis } from "../../base/units.ts";
+import { closeBackgroundWriters } from "./background-writer.ts";
 
 /** Time after which an exit counts as delayed. A healthy disk takes less. */
 const exitDelayThreshold: Millis = 250;

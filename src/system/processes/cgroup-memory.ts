@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import { tryReadFile } from "../paths.js";
+import { tryReadFile } from "../paths.ts";
 
 /**
  * Returns the limit in bytes at which the kernel kills a process of this memory cgroup. Returns

@@ -1,7 +1,7 @@
 /** Linux's limits on tasks, which count processes and threads alike. */
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
-import { tryReadFile, trySyscall } from "../paths.js";
+import { tryReadFile, trySyscall } from "../paths.ts";
 
 /** Counting a user's tasks takes a read for each process, so a higher limit is assumed to have room. */
 const maxCountedUserLimit = 1_024;

@@ -1,6 +1,6 @@
 import { closeSync, openSync, readSync } from "node:fs";
-import { trySyscall } from "../paths.js";
-import { isInMask, readProcFileSync } from "./processes.js";
+import { trySyscall } from "../paths.ts";
+import { isInMask, readProcFileSync } from "./processes.ts";
 
 const signalSetBytes = 8;
 

@@ -1,6 +1,6 @@
 /** libuv's thread pool, which runs asynchronous file operations and name lookups. */
 import { access } from "node:fs";
-import { countFreeTasks } from "./free-tasks.js";
+import { countFreeTasks } from "./free-tasks.ts";
 
 const defaultSize = 4;
 const maxSize = 1_024;

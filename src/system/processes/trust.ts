@@ -4,8 +4,8 @@
 import type { Stats } from "node:fs";
 import { lstat, readlink, stat } from "node:fs/promises";
 import { dirname, isAbsolute, join, resolve } from "node:path";
-import { getWorkingDirectory } from "../working-directory.js";
-import { readProcStatusBitmask } from "./processes.js";
+import { getWorkingDirectory } from "../working-directory.ts";
+import { readProcStatusBitmask } from "./processes.ts";
 
 /** The identity with which a program runs. */
 export interface Credentials {

@@ -1,4 +1,4 @@
-import { type ProcessEntry, readProcessEntrySync } from "./processes.js";
+import { type ProcessEntry, readProcessEntrySync } from "./processes.ts";
 
 /**
  * Whether a process is probably a command that a person has typed, rather than something that a script

@@ -1,6 +1,6 @@
-import { hasListeningSocket } from "../network/listening-sockets.js";
-import { readDescriptorLink } from "../network/socket-table.js";
-import { isKnownProxy, listProcesses, type ProcessEntry } from "../processes/processes.js";
+import { hasListeningSocket } from "../network/listening-sockets.ts";
+import { readDescriptorLink } from "../network/socket-table.ts";
+import { isKnownProxy, listProcesses, type ProcessEntry } from "../processes/processes.ts";
 
 /**
  * Whether a process whose stdout or stderr is `pipe`, such as `pipe:[1234]`, listens on a TCP port.

@@ -1,4 +1,4 @@
-import type { Bytes } from "../../base/units.js";
+import type { Bytes } from "../../base/units.ts";
 
 /** A ring buffer that keeps the last `capacity` bytes of an output stream of any length. */
 export class OutputTailBuffer {

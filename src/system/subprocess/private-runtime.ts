@@ -4,7 +4,7 @@
  */
 import { existsSync, readFileSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
-import type { Environment } from "../processes/process-group.js";
+import type { Environment } from "../processes/process-group.ts";
 
 /** The archive's launcher starts Node.js through a dynamic loader, which is then `process.execPath`. */
 const isStartedByLoader = /^ld(64|-.*)?\.so/.test(basename(process.execPath));

@@ -1,7 +1,7 @@
 import { randomBytes } from "node:crypto";
-import { timeUntil } from "../../support/harness/waiting.js";
-import { docker } from "../support/engine.js";
-import { ComposeProject } from "../support/project.js";
+import { timeUntil } from "../../support/harness/waiting.ts";
+import { docker } from "../support/engine.ts";
+import { ComposeProject } from "../support/project.ts";
 
 interface PoolEvent {
   readonly kind: string;

@@ -1,7 +1,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
-import { docker, gossipdImage } from "../support/engine.js";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.ts";
+import { docker, gossipdImage } from "../support/engine.ts";
 
 const prefix = "gossipd-test-image";
 

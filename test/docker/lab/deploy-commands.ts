@@ -1,5 +1,5 @@
 // The commands under "Deploy with Compose" in the deploy guide, for the lab.
-import { readShellBlock } from "../../support/docs/doc-pages.js";
+import { readShellBlock } from "../../support/docs/doc-pages.ts";
 
 const guide = "docs/guides/rolling-deploys.md";
 

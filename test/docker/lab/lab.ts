@@ -1,7 +1,7 @@
-import { timeUntil } from "../../support/harness/waiting.js";
-import { browserClients, LoadGenerator } from "../../traffic/support/load-client.js";
-import { docker } from "../support/engine.js";
-import { ComposeProject, replicaFilter } from "../support/project.js";
+import { timeUntil } from "../../support/harness/waiting.ts";
+import { browserClients, LoadGenerator } from "../../traffic/support/load-client.ts";
+import { docker } from "../support/engine.ts";
+import { ComposeProject, replicaFilter } from "../support/project.ts";
 
 export interface LabOptions {
   /** Name of the Compose file. */

@@ -1,7 +1,7 @@
 import { chmodSync, mkdirSync } from "node:fs";
 import { dirname } from "node:path";
 import { connect } from "node:tls";
-import { run } from "../support/engine.js";
+import { run } from "../support/engine.ts";
 
 /** Writes a self-signed certificate and its key to one file, which HAProxy's user can read. */
 export async function writeCertificate(file: string, commonName: string): Promise<void> {

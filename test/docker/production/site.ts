@@ -1,12 +1,12 @@
 import { cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { onTestFinished, type TestContext } from "vitest";
-import { readDocPage, readShellBlock, root } from "../../support/docs/doc-pages.js";
-import { ManagedProcess } from "../../support/harness/managed-process.js";
-import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
-import { docker, gossipdImage } from "../support/engine.js";
-import { ComposeProject } from "../support/project.js";
-import { requireCpuController, requireMemoryController } from "../support/resource-limits.js";
+import { readDocPage, readShellBlock, root } from "../../support/docs/doc-pages.ts";
+import { ManagedProcess } from "../../support/harness/managed-process.ts";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.ts";
+import { docker, gossipdImage } from "../support/engine.ts";
+import { ComposeProject } from "../support/project.ts";
+import { requireCpuController, requireMemoryController } from "../support/resource-limits.ts";
 
 export interface SiteOptions {
   /** The directory to copy, instead of this tree's docker/site. */

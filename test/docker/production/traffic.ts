@@ -1,5 +1,5 @@
-import { HttpConnection, type RequestOutcome } from "../../traffic/support/http-connection.js";
-import { browserClients, LoadGenerator } from "../../traffic/support/load-client.js";
+import { HttpConnection, type RequestOutcome } from "../../traffic/support/http-connection.ts";
+import { browserClients, LoadGenerator } from "../../traffic/support/load-client.ts";
 
 export interface TrafficOptions {
   readonly target: { readonly host: string; readonly port: number };

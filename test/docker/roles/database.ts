@@ -1,5 +1,5 @@
-import { docker } from "../support/engine.js";
-import type { ComposeProject } from "../support/project.js";
+import { docker } from "../support/engine.ts";
+import type { ComposeProject } from "../support/project.ts";
 
 /** The Compose services that run PostgreSQL. */
 export const databaseNodes = ["db1", "db2"] as const;

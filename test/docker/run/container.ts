@@ -1,5 +1,5 @@
-import { timeUntil } from "../../support/harness/waiting.js";
-import { docker, run } from "../support/engine.js";
+import { timeUntil } from "../../support/harness/waiting.ts";
+import { docker, run } from "../support/engine.ts";
 
 export interface ContainerOptions {
   /** The hostname, and therefore the member name. The container name adds a prefix. */

@@ -1,12 +1,12 @@
 import { chmodSync, copyFileSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { readCodeBlock, root } from "../../support/docs/doc-pages.js";
-import { ManagedProcess } from "../../support/harness/managed-process.js";
-import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
-import { findProgram } from "../../support/system/programs.js";
-import { type Host, Network } from "../../traffic/support/network.js";
-import { hostsGuide } from "../production/site.js";
-import { run } from "../support/engine.js";
+import { readCodeBlock, root } from "../../support/docs/doc-pages.ts";
+import { ManagedProcess } from "../../support/harness/managed-process.ts";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.ts";
+import { findProgram } from "../../support/system/programs.ts";
+import { type Host, Network } from "../../traffic/support/network.ts";
+import { hostsGuide } from "../production/site.ts";
+import { run } from "../support/engine.ts";
 
 /** Hosts in network namespaces, each with its own Docker engine and SSH server. */
 export class SshHosts {

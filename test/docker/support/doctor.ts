@@ -1,5 +1,5 @@
-import type { Finding } from "../../../src/doctor/finding.js";
-import type { ComposeProject } from "./project.js";
+import type { Finding } from "../../../src/doctor/finding.ts";
+import type { ComposeProject } from "./project.ts";
 
 export interface Diagnosis {
   readonly exitCode: number;

@@ -1,6 +1,6 @@
 import { expect } from "vitest";
-import type { LoadGenerator } from "../../traffic/support/load-client.js";
-import type { LoadReport } from "../../traffic/support/load-recorder.js";
+import type { LoadGenerator } from "../../traffic/support/load-client.ts";
+import type { LoadReport } from "../../traffic/support/load-recorder.ts";
 
 /**
  * Call this after the stack has recovered from a fault. Lets `load` send 100 more requests, stops

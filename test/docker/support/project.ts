@@ -1,7 +1,7 @@
 import { basename, join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { readShellBlock } from "../../support/docs/doc-pages.js";
-import { buildTimeout, docker, gossipdImage, run } from "./engine.js";
+import { readShellBlock } from "../../support/docs/doc-pages.ts";
+import { buildTimeout, docker, gossipdImage, run } from "./engine.ts";
 
 const stacksDirectory = fileURLToPath(new URL("../../../docker/", import.meta.url));
 

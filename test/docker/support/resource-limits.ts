@@ -1,5 +1,5 @@
 import type { TestContext } from "vitest";
-import { docker } from "./engine.js";
+import { docker } from "./engine.ts";
 
 declare module "vitest" {
   interface TaskMeta {

@@ -1,5 +1,5 @@
 import { appendFileSync } from "node:fs";
-import type { ScenarioResult } from "../../../bench/docker/results.js";
+import type { ScenarioResult } from "../../../bench/docker/results.ts";
 
 /** Records a row of the table that is printed at the end of the run. */
 export function recordResult(result: ScenarioResult): void {

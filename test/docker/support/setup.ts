@@ -1,9 +1,9 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { readResults, renderResults } from "../../../bench/docker/results.js";
-import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
-import { baseImages, buildTimeout, docker, gossipdImage, run } from "./engine.js";
+import { readResults, renderResults } from "../../../bench/docker/results.ts";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.ts";
+import { baseImages, buildTimeout, docker, gossipdImage, run } from "./engine.ts";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
 const standInScript = fileURLToPath(new URL("../stand-in.sh", import.meta.url));

@@ -1,12 +1,12 @@
 import { spawn } from "node:child_process";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { Agent, type CliResult } from "../../support/agent/agents.js";
-import { ClientMatrix, longQueryTimeout } from "../../support/agent/client-matrix.js";
-import { Observer } from "../../support/agent/observer.js";
-import { type AgentKind, gossipdBin } from "../../support/harness/agent-process.js";
-import { freshNet } from "../../support/harness/loopback.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
+import { Agent, type CliResult } from "../../support/agent/agents.ts";
+import { ClientMatrix, longQueryTimeout } from "../../support/agent/client-matrix.ts";
+import { Observer } from "../../support/agent/observer.ts";
+import { type AgentKind, gossipdBin } from "../../support/harness/agent-process.ts";
+import { freshNet } from "../../support/harness/loopback.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
 
 const kinds: readonly AgentKind[] = ["serf", "gossipd"];
 

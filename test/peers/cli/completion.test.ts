@@ -3,12 +3,12 @@ import { chmodSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { Agent, runCli } from "../../support/agent/agents.js";
-import { gossipdBin } from "../../support/harness/agent-process.js";
-import { freshIp, freshNet } from "../../support/harness/loopback.js";
-import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
+import { Agent, runCli } from "../../support/agent/agents.ts";
+import { gossipdBin } from "../../support/harness/agent-process.ts";
+import { freshIp, freshNet } from "../../support/harness/loopback.ts";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
 
 const run = promisify(execFile);
 const support = join(import.meta.dirname, "../../support/cli");

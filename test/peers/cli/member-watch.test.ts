@@ -1,10 +1,10 @@
 import { describe, expect, onTestFinished, test } from "vitest";
-import { timingProfiles } from "../../../src/swim/config.js";
-import { Agent } from "../../support/agent/agents.js";
-import { parseTestIp, startMember } from "../../support/agent/loopback-member.js";
-import { freshIp } from "../../support/harness/loopback.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
+import { timingProfiles } from "../../../src/swim/config.ts";
+import { Agent } from "../../support/agent/agents.ts";
+import { parseTestIp, startMember } from "../../support/agent/loopback-member.ts";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
 
 /** Starts a Serf agent and a member that watches it, and waits for the first idle connection. */
 async function watchSerf(overrides: Parameters<typeof startMember>[2] = {}) {

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { Agent, waitForMemberStatuses } from "../../support/agent/agents.js";
-import { freshNet } from "../../support/harness/loopback.js";
-import { missingPrograms } from "../../support/system/programs.js";
+import { Agent, waitForMemberStatuses } from "../../support/agent/agents.ts";
+import { freshNet } from "../../support/harness/loopback.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
 
 describe.skipIf(missingPrograms("serf").length > 0)(
   "gossipd CLI in a cluster of two gossipd agents and one Serf agent",

@@ -1,11 +1,11 @@
 import { expect } from "vitest";
-import { agentTest as test } from "../../support/agent/agent-fixture.js";
-import { runCli } from "../../support/agent/agents.js";
-import { AgentProcess, gossipdBin } from "../../support/harness/agent-process.js";
-import { freshIp } from "../../support/harness/loopback.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { buildPreviousRelease, previousRelease } from "../../traffic/support/releases.js";
+import { agentTest as test } from "../../support/agent/agent-fixture.ts";
+import { runCli } from "../../support/agent/agents.ts";
+import { AgentProcess, gossipdBin } from "../../support/harness/agent-process.ts";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { buildPreviousRelease, previousRelease } from "../../traffic/support/releases.ts";
 
 const reloadHint = { code: 1, stdout: expect.stringContaining("Send it SIGHUP") };
 

@@ -1,10 +1,10 @@
 import { isDeepStrictEqual } from "node:util";
 import { describe, expect, test as plain } from "vitest";
-import { Agent } from "../../support/agent/agents.js";
-import type { AgentKind } from "../../support/harness/agent-process.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingNamespaces, missingPrograms } from "../../support/system/programs.js";
-import { Network } from "../../traffic/support/network.js";
+import { Agent } from "../../support/agent/agents.ts";
+import type { AgentKind } from "../../support/harness/agent-process.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingNamespaces, missingPrograms } from "../../support/system/programs.ts";
+import { Network } from "../../traffic/support/network.ts";
 
 interface Cause {
   readonly cause: string;

@@ -3,12 +3,12 @@ import { createRequire } from "node:module";
 import { join } from "node:path";
 import { connect, type Done, type NodeSerf, type NodeSerfStream } from "node-serf";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { Agent } from "../../support/agent/agents.js";
-import type { AgentKind } from "../../support/harness/agent-process.js";
-import { freshNet } from "../../support/harness/loopback.js";
-import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
+import { Agent } from "../../support/agent/agents.ts";
+import type { AgentKind } from "../../support/harness/agent-process.ts";
+import { freshNet } from "../../support/harness/loopback.ts";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
 
 const kinds: readonly AgentKind[] = ["serf", "gossipd"];
 const firstKey = "MDEyMzQ1Njc4OWFiY2RlZg==";

@@ -1,18 +1,18 @@
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { Agent, runCli, waitForMemberStatuses } from "../../support/agent/agents.js";
+import { Agent, runCli, waitForMemberStatuses } from "../../support/agent/agents.ts";
 import {
   ClientMatrix,
   longQueryTimeout,
   type MatrixResult,
   normalizeCliOutput,
-} from "../../support/agent/client-matrix.js";
-import type { AgentKind } from "../../support/harness/agent-process.js";
-import { freshNet } from "../../support/harness/loopback.js";
-import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
+} from "../../support/agent/client-matrix.ts";
+import type { AgentKind } from "../../support/harness/agent-process.ts";
+import { freshNet } from "../../support/harness/loopback.ts";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
 
 const kinds: readonly AgentKind[] = ["serf", "gossipd"];
 const pairs = kinds.flatMap((client) => kinds.map((kind) => ({ client, kind })));

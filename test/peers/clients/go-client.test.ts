@@ -4,11 +4,11 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { Agent } from "../../support/agent/agents.js";
-import type { AgentKind } from "../../support/harness/agent-process.js";
-import { freshNet } from "../../support/harness/loopback.js";
-import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
-import { findProgram, missingPrograms } from "../../support/system/programs.js";
+import { Agent } from "../../support/agent/agents.ts";
+import type { AgentKind } from "../../support/harness/agent-process.ts";
+import { freshNet } from "../../support/harness/loopback.ts";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.ts";
+import { findProgram, missingPrograms } from "../../support/system/programs.ts";
 
 const run = promisify(execFile);
 

@@ -1,12 +1,12 @@
 import { randomBytes } from "node:crypto";
 import { afterAll, expect, test } from "vitest";
-import { randomIntBelow, SeededRandom } from "../../../src/base/random.js";
-import { EventLedger } from "../../support/agent/churn-ledger.js";
-import { ChurnNode } from "../../support/agent/churn-node.js";
-import { freshNet } from "../../support/harness/loopback.js";
-import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
-import { eventually, pause } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
+import { randomIntBelow, SeededRandom } from "../../../src/base/random.ts";
+import { EventLedger } from "../../support/agent/churn-ledger.ts";
+import { ChurnNode } from "../../support/agent/churn-node.ts";
+import { freshNet } from "../../support/harness/loopback.ts";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.ts";
+import { eventually, pause } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
 
 // For a longer run or another seed: CHURN_MINUTES=10 CHURN_SEED=7 npm run test:peers -- churn
 const minutes = Number(process.env.CHURN_MINUTES ?? 1);

@@ -1,10 +1,10 @@
 import { execFileSync } from "node:child_process";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { Agent, waitForMemberStatuses } from "../../support/agent/agents.js";
-import type { AgentKind } from "../../support/harness/agent-process.js";
-import { freshNet } from "../../support/harness/loopback.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { findProgram, missingPrograms } from "../../support/system/programs.js";
+import { Agent, waitForMemberStatuses } from "../../support/agent/agents.ts";
+import type { AgentKind } from "../../support/harness/agent-process.ts";
+import { freshNet } from "../../support/harness/loopback.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { findProgram, missingPrograms } from "../../support/system/programs.ts";
 
 /** Waits until a connection to the agent's gossip port has outlasted any request. */
 async function waitUntilWatched({ gossip, name }: Agent): Promise<void> {

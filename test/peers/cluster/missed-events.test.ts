@@ -1,13 +1,13 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { Agent, type AgentOptions, waitForMemberStatuses } from "../../support/agent/agents.js";
-import { AgentProcess, agentCommands } from "../../support/harness/agent-process.js";
-import { freshNet } from "../../support/harness/loopback.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { tempDir } from "../../support/temp-dir.js";
-import { buildPreviousRelease, previousRelease } from "../../traffic/support/releases.js";
+import { Agent, type AgentOptions, waitForMemberStatuses } from "../../support/agent/agents.ts";
+import { AgentProcess, agentCommands } from "../../support/harness/agent-process.ts";
+import { freshNet } from "../../support/harness/loopback.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { buildPreviousRelease, previousRelease } from "../../traffic/support/releases.ts";
 
 async function start(options: AgentOptions): Promise<Agent> {
   const agent = await Agent.start(options);

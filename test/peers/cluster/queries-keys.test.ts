@@ -1,13 +1,13 @@
 import { readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { RpcClient } from "../../../src/rpc/client.js";
-import { Agent, type CliResult } from "../../support/agent/agents.js";
-import type { AgentKind } from "../../support/harness/agent-process.js";
-import { freshNet } from "../../support/harness/loopback.js";
-import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
+import { RpcClient } from "../../../src/rpc/client.ts";
+import { Agent, type CliResult } from "../../support/agent/agents.ts";
+import type { AgentKind } from "../../support/harness/agent-process.ts";
+import { freshNet } from "../../support/harness/loopback.ts";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
 
 const [oldKey, newKey, thirdKey] = [1, 2, 3].map((fill) =>
   Buffer.alloc(32, fill).toString("base64"),

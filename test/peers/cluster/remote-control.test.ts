@@ -5,19 +5,19 @@ import {
   formatRefusal,
   type RemoteControlKind,
   remoteControlKinds,
-} from "../../../src/base/cluster/remote-control.js";
+} from "../../../src/base/cluster/remote-control.ts";
 import {
   type StartAgent,
   agentTest as test,
   waitForOutput,
-} from "../../support/agent/agent-fixture.js";
-import { type Agent, waitForMemberStatuses } from "../../support/agent/agents.js";
-import { getGossipAddress, startEmbeddedAgent } from "../../support/agent/embedded-agent.js";
-import { runDoctor } from "../../support/cli/doctor-command.js";
-import { type CommandResult, runCliCommand, startCommand } from "../../support/cli/run-command.js";
-import { rpcPort } from "../../support/harness/agent-process.js";
-import { freshIp } from "../../support/harness/loopback.js";
-import { missingPrograms } from "../../support/system/programs.js";
+} from "../../support/agent/agent-fixture.ts";
+import { type Agent, waitForMemberStatuses } from "../../support/agent/agents.ts";
+import { getGossipAddress, startEmbeddedAgent } from "../../support/agent/embedded-agent.ts";
+import { runDoctor } from "../../support/cli/doctor-command.ts";
+import { type CommandResult, runCliCommand, startCommand } from "../../support/cli/run-command.ts";
+import { rpcPort } from "../../support/harness/agent-process.ts";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
 
 const oldKey = Buffer.alloc(16, 1).toString("base64");
 const newKey = Buffer.alloc(16, 2).toString("base64");

@@ -1,10 +1,10 @@
 import { execFileSync } from "node:child_process";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { gossipdBin } from "../../support/harness/agent-process.js";
-import { ManagedProcess } from "../../support/harness/managed-process.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { type Host, Network } from "../../traffic/support/network.js";
+import { gossipdBin } from "../../support/harness/agent-process.ts";
+import { ManagedProcess } from "../../support/harness/managed-process.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { type Host, Network } from "../../traffic/support/network.ts";
 
 const shouldSkip = missingPrograms("ip").length > 0 || process.getuid?.() !== 0;
 

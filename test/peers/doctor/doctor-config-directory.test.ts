@@ -2,16 +2,16 @@ import { once } from "node:events";
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
-import { agentTest } from "../../support/agent/agent-fixture.js";
-import { runCli } from "../../support/agent/agents.js";
+import { agentTest } from "../../support/agent/agent-fixture.ts";
+import { runCli } from "../../support/agent/agents.ts";
 import {
   formatFindings,
   listFailures,
   pathWithSbin,
   runDoctor,
-} from "../../support/cli/doctor-command.js";
-import { ManagedProcess } from "../../support/harness/managed-process.js";
-import { missingPrograms } from "../../support/system/programs.js";
+} from "../../support/cli/doctor-command.ts";
+import { ManagedProcess } from "../../support/harness/managed-process.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
 
 const test = agentTest.skipIf(missingPrograms("haproxy").length > 0);
 

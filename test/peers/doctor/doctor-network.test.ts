@@ -1,19 +1,19 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
-import { Agent, waitForMemberStatuses } from "../../support/agent/agents.js";
+import { Agent, waitForMemberStatuses } from "../../support/agent/agents.ts";
 import {
   type DoctorResult,
   formatFindings,
   listFailures,
-} from "../../support/cli/doctor-command.js";
-import { gossipdBin } from "../../support/harness/agent-process.js";
-import { ManagedProcess } from "../../support/harness/managed-process.js";
-import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { type DropRule, type Host, Network } from "../../traffic/support/network.js";
-import { WebProcess } from "../../traffic/support/web-process.js";
+} from "../../support/cli/doctor-command.ts";
+import { gossipdBin } from "../../support/harness/agent-process.ts";
+import { ManagedProcess } from "../../support/harness/managed-process.ts";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { type DropRule, type Host, Network } from "../../traffic/support/network.ts";
+import { WebProcess } from "../../traffic/support/web-process.ts";
 
 const missing = missingPrograms("ip");
 const shouldSkip = missing.length > 0 || process.getuid?.() !== 0;

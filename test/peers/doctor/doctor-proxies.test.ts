@@ -2,22 +2,22 @@ import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { networkInterfaces } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { createHaproxyInspector } from "../../../src/doctor/balancer/haproxy.js";
-import { Agent, runCli, waitForMemberStatuses } from "../../support/agent/agents.js";
+import { createHaproxyInspector } from "../../../src/doctor/balancer/haproxy.ts";
+import { Agent, runCli, waitForMemberStatuses } from "../../support/agent/agents.ts";
 import {
   type DoctorResult,
   formatFindings,
   listFailures,
   pathWithSbin,
   runDoctor,
-} from "../../support/cli/doctor-command.js";
-import { freshIp, freshNet } from "../../support/harness/loopback.js";
-import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { Haproxy } from "../../traffic/support/haproxy.js";
-import { Nginx } from "../../traffic/support/nginx.js";
-import { WebProcess } from "../../traffic/support/web-process.js";
+} from "../../support/cli/doctor-command.ts";
+import { freshIp, freshNet } from "../../support/harness/loopback.ts";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { Haproxy } from "../../traffic/support/haproxy.ts";
+import { Nginx } from "../../traffic/support/nginx.ts";
+import { WebProcess } from "../../traffic/support/web-process.ts";
 
 const missing = missingPrograms("haproxy", "nginx", "keepalived");
 

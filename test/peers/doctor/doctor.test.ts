@@ -3,22 +3,22 @@ import { chmodSync, copyFileSync, mkdirSync, renameSync, rmSync, writeFileSync }
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { Agent, waitForMemberStatuses } from "../../support/agent/agents.js";
+import { Agent, waitForMemberStatuses } from "../../support/agent/agents.ts";
 import {
   formatFindings,
   listFailures,
   pathWithSbin,
   runDoctor,
   runDoctorText,
-} from "../../support/cli/doctor-command.js";
-import { handlersDir } from "../../support/handlers/handler-sandbox.js";
-import { gossipdBin } from "../../support/harness/agent-process.js";
-import { freshNet } from "../../support/harness/loopback.js";
-import { ManagedProcess } from "../../support/harness/managed-process.js";
-import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { defaultsSection, globalSection, Haproxy } from "../../traffic/support/haproxy.js";
+} from "../../support/cli/doctor-command.ts";
+import { handlersDir } from "../../support/handlers/handler-sandbox.ts";
+import { gossipdBin } from "../../support/harness/agent-process.ts";
+import { freshNet } from "../../support/harness/loopback.ts";
+import { ManagedProcess } from "../../support/harness/managed-process.ts";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { defaultsSection, globalSection, Haproxy } from "../../traffic/support/haproxy.ts";
 
 const missing = missingPrograms("haproxy", "serf", "socat");
 

@@ -1,17 +1,17 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect } from "vitest";
-import { agentTest, type StartAgent, waitForOutput } from "../../support/agent/agent-fixture.js";
-import type { Agent } from "../../support/agent/agents.js";
-import { handlersDir } from "../../support/handlers/handler-sandbox.js";
-import { agentCommands } from "../../support/harness/agent-process.js";
-import { freshIp } from "../../support/harness/loopback.js";
-import { ManagedProcess } from "../../support/harness/managed-process.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { Haproxy, isInService, waitForServers } from "../../traffic/support/haproxy.js";
-import { lbConfig } from "../../traffic/support/testbed.js";
-import { WebProcess } from "../../traffic/support/web-process.js";
+import { agentTest, type StartAgent, waitForOutput } from "../../support/agent/agent-fixture.ts";
+import type { Agent } from "../../support/agent/agents.ts";
+import { handlersDir } from "../../support/handlers/handler-sandbox.ts";
+import { agentCommands } from "../../support/harness/agent-process.ts";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { ManagedProcess } from "../../support/harness/managed-process.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { Haproxy, isInService, waitForServers } from "../../traffic/support/haproxy.ts";
+import { lbConfig } from "../../traffic/support/testbed.ts";
+import { WebProcess } from "../../traffic/support/web-process.ts";
 
 interface Site {
   readonly start: StartAgent;

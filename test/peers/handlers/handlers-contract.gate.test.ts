@@ -1,14 +1,14 @@
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { RpcClient } from "../../../src/rpc/client.js";
-import { Agent } from "../../support/agent/agents.js";
-import { handlersDir, Sandbox } from "../../support/handlers/handler-sandbox.js";
-import { rpcPort } from "../../support/harness/agent-process.js";
-import { freshNet } from "../../support/harness/loopback.js";
-import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
+import { RpcClient } from "../../../src/rpc/client.ts";
+import { Agent } from "../../support/agent/agents.ts";
+import { handlersDir, Sandbox } from "../../support/handlers/handler-sandbox.ts";
+import { rpcPort } from "../../support/harness/agent-process.ts";
+import { freshNet } from "../../support/harness/loopback.ts";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
 
 /**
  * A handler that records its input. It appends stdin to `SELF.EVENT.in` and overwrites

@@ -9,15 +9,15 @@ import {
   type ScriptResult,
   type Shell,
   shells,
-} from "../../support/handlers/handler-sandbox.js";
+} from "../../support/handlers/handler-sandbox.ts";
 import {
   hostileMembers,
   membersWithHostileTags,
   unrelatedMembers,
-} from "../../support/handlers/hostile-members.js";
-import { freshIp } from "../../support/harness/loopback.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { findProgram, missingPrograms } from "../../support/system/programs.js";
+} from "../../support/handlers/hostile-members.ts";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { findProgram, missingPrograms } from "../../support/system/programs.ts";
 import {
   expectLossless,
   httpGet,
@@ -27,7 +27,7 @@ import {
   type Target,
   Traffic,
   waitUntilServedBy,
-} from "./handlers-traffic.js";
+} from "./handlers-traffic.ts";
 
 const socat = findProgram("socat") ?? "socat";
 

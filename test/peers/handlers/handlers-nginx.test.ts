@@ -8,15 +8,15 @@ import {
   type ListedMember,
   Sandbox,
   type ScriptResult,
-} from "../../support/handlers/handler-sandbox.js";
+} from "../../support/handlers/handler-sandbox.ts";
 import {
   hostileMembers,
   membersWithHostileTags,
   unrelatedMembers,
-} from "../../support/handlers/hostile-members.js";
-import { freshIp } from "../../support/harness/loopback.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { findProgram, missingPrograms } from "../../support/system/programs.js";
+} from "../../support/handlers/hostile-members.ts";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { findProgram, missingPrograms } from "../../support/system/programs.ts";
 import {
   expectLossless,
   httpGet,
@@ -26,7 +26,7 @@ import {
   type Target,
   Traffic,
   waitUntilServedBy,
-} from "./handlers-traffic.js";
+} from "./handlers-traffic.ts";
 
 /** A sandbox that runs nginx with the sample config and nginx.sh. */
 class NginxSandbox extends Sandbox {

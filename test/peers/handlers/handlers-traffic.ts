@@ -5,11 +5,11 @@ import type {
   ListedMember,
   Sandbox,
   ScriptResult,
-} from "../../support/handlers/handler-sandbox.js";
-import { freshIp } from "../../support/harness/loopback.js";
-import { ManagedProcess } from "../../support/harness/managed-process.js";
-import { defaultWaitTimeout, eventually } from "../../support/harness/waiting.js";
-import { createOrigin } from "../../support/lb/origin.js";
+} from "../../support/handlers/handler-sandbox.ts";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { ManagedProcess } from "../../support/harness/managed-process.ts";
+import { defaultWaitTimeout, eventually } from "../../support/harness/waiting.ts";
+import { createOrigin } from "../../support/lb/origin.ts";
 
 /**
  * Starts a web server that responds with its name, and returns a matching member with role `web`.

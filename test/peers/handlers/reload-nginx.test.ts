@@ -9,11 +9,11 @@ import {
   Sandbox,
   type ScriptResult,
   shells,
-} from "../../support/handlers/handler-sandbox.js";
-import { freshIp } from "../../support/harness/loopback.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { httpGet, startInSandbox, waitUntilServedBy } from "./handlers-traffic.js";
+} from "../../support/handlers/handler-sandbox.ts";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { httpGet, startInSandbox, waitUntilServedBy } from "./handlers-traffic.ts";
 
 /** An nginx with two workers, which responds with a text from its configuration. */
 class NginxSandbox extends Sandbox {

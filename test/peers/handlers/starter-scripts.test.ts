@@ -4,13 +4,13 @@ import { copyFileSync, existsSync, mkdirSync, renameSync } from "node:fs";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { readHereDocument } from "../../support/docs/doc-pages.js";
-import { handlersDir, Sandbox, type ScriptResult } from "../../support/handlers/handler-sandbox.js";
-import { freshIp } from "../../support/harness/loopback.js";
-import type { ManagedProcess } from "../../support/harness/managed-process.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { findProgram, missingPrograms } from "../../support/system/programs.js";
-import { httpGet, startInSandbox, startWebMember, waitUntilServedBy } from "./handlers-traffic.js";
+import { readHereDocument } from "../../support/docs/doc-pages.ts";
+import { handlersDir, Sandbox, type ScriptResult } from "../../support/handlers/handler-sandbox.ts";
+import { freshIp } from "../../support/harness/loopback.ts";
+import type { ManagedProcess } from "../../support/harness/managed-process.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { findProgram, missingPrograms } from "../../support/system/programs.ts";
+import { httpGet, startInSandbox, startWebMember, waitUntilServedBy } from "./handlers-traffic.ts";
 
 const readmeScript = readHereDocument("README.md", "update.sh");
 

@@ -3,12 +3,12 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { Agent, waitForMemberStatuses } from "../../support/agent/agents.js";
-import { freshNet } from "../../support/harness/loopback.js";
-import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { Prometheus } from "../../support/metrics/prometheus.js";
-import { missingPrograms } from "../../support/system/programs.js";
+import { Agent, waitForMemberStatuses } from "../../support/agent/agents.ts";
+import { freshNet } from "../../support/harness/loopback.ts";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { Prometheus } from "../../support/metrics/prometheus.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
 
 const ip = freshNet();
 const missing = missingPrograms("prometheus", "promtool");

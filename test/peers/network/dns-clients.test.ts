@@ -2,11 +2,11 @@ import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { Agent } from "../../support/agent/agents.js";
-import { createTempDir } from "../../support/harness/temp-dir.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingNamespaces, missingPrograms } from "../../support/system/programs.js";
-import { type Host, Network } from "../../traffic/support/network.js";
+import { Agent } from "../../support/agent/agents.ts";
+import { createTempDir } from "../../support/harness/temp-dir.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingNamespaces, missingPrograms } from "../../support/system/programs.ts";
+import { type Host, Network } from "../../traffic/support/network.ts";
 
 const programs = [
   "dnsmasq",

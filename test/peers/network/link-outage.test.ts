@@ -1,10 +1,10 @@
 import { execFileSync } from "node:child_process";
 import { expect, onTestFinished, test } from "vitest";
-import { runCli } from "../../support/agent/agents.js";
-import { agentCommands } from "../../support/harness/agent-process.js";
-import { ManagedProcess } from "../../support/harness/managed-process.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { type Host, Network } from "../../traffic/support/network.js";
+import { runCli } from "../../support/agent/agents.ts";
+import { agentCommands } from "../../support/harness/agent-process.ts";
+import { ManagedProcess } from "../../support/harness/managed-process.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { type Host, Network } from "../../traffic/support/network.ts";
 
 const shouldSkip = missingPrograms("ip").length > 0 || process.getuid?.() !== 0;
 

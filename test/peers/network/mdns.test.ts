@@ -1,9 +1,9 @@
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
-import { Agent, type AgentOptions } from "../../support/agent/agents.js";
-import type { AgentKind } from "../../support/harness/agent-process.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingNamespaces, missingPrograms } from "../../support/system/programs.js";
-import { type Host, Network } from "../../traffic/support/network.js";
+import { Agent, type AgentOptions } from "../../support/agent/agents.ts";
+import type { AgentKind } from "../../support/harness/agent-process.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingNamespaces, missingPrograms } from "../../support/system/programs.ts";
+import { type Host, Network } from "../../traffic/support/network.ts";
 
 const shouldSkip = missingPrograms("serf").length > 0 || missingNamespaces() !== undefined;
 

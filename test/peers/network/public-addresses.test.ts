@@ -1,11 +1,11 @@
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { describe, expect, onTestFailed, onTestFinished, test } from "vitest";
-import { runCli } from "../../support/agent/agents.js";
-import { agentCommands } from "../../support/harness/agent-process.js";
-import { ManagedProcess } from "../../support/harness/managed-process.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { Network, runOn } from "../../traffic/support/network.js";
-import { buildPreviousRelease } from "../../traffic/support/releases.js";
+import { runCli } from "../../support/agent/agents.ts";
+import { agentCommands } from "../../support/harness/agent-process.ts";
+import { ManagedProcess } from "../../support/harness/managed-process.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { Network, runOn } from "../../traffic/support/network.ts";
+import { buildPreviousRelease } from "../../traffic/support/releases.ts";
 
 /*
  * These tests use a documentation range as public addresses, in namespaces without a route out. Serf

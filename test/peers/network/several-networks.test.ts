@@ -2,12 +2,12 @@ import { execFileSync } from "node:child_process";
 import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFailed, onTestFinished, test } from "vitest";
-import { runCli } from "../../support/agent/agents.js";
-import { agentCommands } from "../../support/harness/agent-process.js";
-import { ManagedProcess } from "../../support/harness/managed-process.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { tempDir } from "../../support/temp-dir.js";
-import { Network } from "../../traffic/support/network.js";
+import { runCli } from "../../support/agent/agents.ts";
+import { agentCommands } from "../../support/harness/agent-process.ts";
+import { ManagedProcess } from "../../support/harness/managed-process.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { Network } from "../../traffic/support/network.ts";
 
 /*
  * Every host reaches the cluster through its second interface, which has the default route. An agent

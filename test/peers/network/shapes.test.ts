@@ -1,12 +1,12 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { lzwCompress } from "../../../src/wire/lzw.js";
-import { encodeSerfMessage } from "../../../src/wire/serf-codec.js";
-import { Agent } from "../../support/agent/agents.js";
-import { type CapturedFrame, Observer } from "../../support/agent/observer.js";
-import type { AgentKind } from "../../support/harness/agent-process.js";
-import { freshNet } from "../../support/harness/loopback.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
+import { lzwCompress } from "../../../src/wire/lzw.ts";
+import { encodeSerfMessage } from "../../../src/wire/serf-codec.ts";
+import { Agent } from "../../support/agent/agents.ts";
+import { type CapturedFrame, Observer } from "../../support/agent/observer.ts";
+import type { AgentKind } from "../../support/harness/agent-process.ts";
+import { freshNet } from "../../support/harness/loopback.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
 
 const noSource = { sourceIp: new Uint8Array(0), sourcePort: 0, sourceNode: "" };
 

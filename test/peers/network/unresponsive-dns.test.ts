@@ -5,12 +5,12 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
-import { Agent, waitForMemberStatuses } from "../../support/agent/agents.js";
-import { gossipdBin } from "../../support/harness/agent-process.js";
-import { freshNet } from "../../support/harness/loopback.js";
-import { defaultWaitTimeout, eventually, withDeadline } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { tempDir } from "../../support/temp-dir.js";
+import { Agent, waitForMemberStatuses } from "../../support/agent/agents.ts";
+import { gossipdBin } from "../../support/harness/agent-process.ts";
+import { freshNet } from "../../support/harness/loopback.ts";
+import { defaultWaitTimeout, eventually, withDeadline } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 const shouldSkip = missingPrograms("unshare").length > 0 || process.getuid?.() !== 0;
 

@@ -1,9 +1,9 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "vitest";
-import { packageRoot } from "../../support/harness/agent-process.js";
-import { missingNamespaces, missingPrograms } from "../../support/system/programs.js";
-import { Lab } from "./lab.js";
+import { packageRoot } from "../../support/harness/agent-process.ts";
+import { missingNamespaces, missingPrograms } from "../../support/system/programs.ts";
+import { Lab } from "./lab.ts";
 
 /** A black-box scenario that runs once on Serf and once on gossipd. */
 export interface Scenario {

@@ -1,6 +1,6 @@
-import { pause } from "../../support/harness/waiting.js";
-import type { Scenario } from "./compare.js";
-import { type Lab, recorder, waitForFileCommand } from "./lab.js";
+import { pause } from "../../support/harness/waiting.ts";
+import type { Scenario } from "./compare.ts";
+import { type Lab, recorder, waitForFileCommand } from "./lab.ts";
 
 /** A recorder whose runs do not end until the file `go` exists. */
 const blockedRecorder = `*=${recorder}; ${waitForFileCommand("go")}`;

@@ -1,10 +1,10 @@
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { runCli } from "../../support/agent/agents.js";
-import { type AgentKind, AgentProcess, gossipdBin } from "../../support/harness/agent-process.js";
-import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { Network } from "../../traffic/support/network.js";
+import { runCli } from "../../support/agent/agents.ts";
+import { type AgentKind, AgentProcess, gossipdBin } from "../../support/harness/agent-process.ts";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { Network } from "../../traffic/support/network.ts";
 
 /** A handler that appends one `KIND SUBJECT` line per member or user event to `SELF.events`. */
 export const recorder = `while read -r subject _; do echo "\${SERF_EVENT#member-} $subject"; done >>"$SERF_SELF_NAME.events"`;

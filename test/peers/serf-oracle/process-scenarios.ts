@@ -1,6 +1,6 @@
 import { expect } from "vitest";
-import type { Scenario } from "./compare.js";
-import { type Lab, waitForFileCommand } from "./lab.js";
+import type { Scenario } from "./compare.ts";
+import { type Lab, waitForFileCommand } from "./lab.ts";
 
 /** Starts an agent and triggers one run of `script`, with `input` on stdin. */
 async function trigger(lab: Lab, script: string, setUp = ""): Promise<void> {

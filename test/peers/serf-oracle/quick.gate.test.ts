@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { compareWithSerf, readManual } from "./compare.js";
-import { scenarios } from "./scenarios.js";
+import { compareWithSerf, readManual } from "./compare.ts";
+import { scenarios } from "./scenarios.ts";
 
 compareWithSerf(scenarios.filter(({ isSlow }) => !isSlow));
 

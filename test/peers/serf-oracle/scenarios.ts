@@ -1,7 +1,7 @@
-import type { Scenario } from "./compare.js";
-import { deliveryScenarios } from "./delivery-scenarios.js";
-import { orderScenarios } from "./order-scenarios.js";
-import { processScenarios } from "./process-scenarios.js";
+import type { Scenario } from "./compare.ts";
+import { deliveryScenarios } from "./delivery-scenarios.ts";
+import { orderScenarios } from "./order-scenarios.ts";
+import { processScenarios } from "./process-scenarios.ts";
 
 export const scenarios: readonly Scenario[] = [
   ...processScenarios,

@@ -1,4 +1,4 @@
-import { compareWithSerf } from "./compare.js";
-import { scenarios } from "./scenarios.js";
+import { compareWithSerf } from "./compare.ts";
+import { scenarios } from "./scenarios.ts";
 
 compareWithSerf(scenarios.filter(({ isSlow }) => isSlow));

@@ -1,20 +1,20 @@
 import { readdirSync, symlinkSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { defaultSettings } from "../../../src/agent/config/merge.js";
-import { loadInitialTagsAndKeyring } from "../../../src/agent/disk/agent-files.js";
+import { defaultSettings } from "../../../src/agent/config/merge.ts";
+import { loadInitialTagsAndKeyring } from "../../../src/agent/disk/agent-files.ts";
 import {
   resolveAdvertiseFlag,
   resolveBindAddress,
-} from "../../../src/agent/net/sockets/addresses.js";
-import { formatAddress, parseIp } from "../../../src/base/cluster/address.js";
-import { OperatorError } from "../../../src/base/errors.js";
-import { runCommandLine } from "../../../src/cli/main.js";
-import { renderMembersTemplate } from "../../../src/cli/members/formats.js";
-import { readRegularFileAsync } from "../../../src/system/files/read-text.js";
-import { agentTest, waitForOutput } from "../../support/agent/agent-fixture.js";
-import { FakeTerminal } from "../../support/cli/fake-terminal.js";
-import { tempDir } from "../../support/temp-dir.js";
+} from "../../../src/agent/net/sockets/addresses.ts";
+import { formatAddress, parseIp } from "../../../src/base/cluster/address.ts";
+import { OperatorError } from "../../../src/base/errors.ts";
+import { runCommandLine } from "../../../src/cli/main.ts";
+import { renderMembersTemplate } from "../../../src/cli/members/formats.ts";
+import { readRegularFileAsync } from "../../../src/system/files/read-text.ts";
+import { agentTest, waitForOutput } from "../../support/agent/agent-fixture.ts";
+import { FakeTerminal } from "../../support/cli/fake-terminal.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 async function run(...args: string[]): Promise<{ code: number; output: string }> {
   const terminal = new FakeTerminal({});

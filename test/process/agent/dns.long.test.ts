@@ -1,9 +1,9 @@
 import { expect } from "vitest";
-import type { Resolution } from "../../../src/observe/resolution.js";
-import { agentTest, joinLocalAgents } from "../../support/agent/agent-fixture.js";
-import type { Agent } from "../../support/agent/agents.js";
-import { createResolver, queryUdp } from "../../support/dns/client.js";
-import { eventually } from "../../support/harness/waiting.js";
+import type { Resolution } from "../../../src/observe/resolution.ts";
+import { agentTest, joinLocalAgents } from "../../support/agent/agent-fixture.ts";
+import type { Agent } from "../../support/agent/agents.ts";
+import { createResolver, queryUdp } from "../../support/dns/client.ts";
+import { eventually } from "../../support/harness/waiting.ts";
 
 const test = agentTest.concurrent;
 

@@ -1,10 +1,10 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { agentTest, getOutputLines, waitForOutput } from "../../support/agent/agent-fixture.js";
-import type { Agent } from "../../support/agent/agents.js";
-import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
-import { eventually } from "../../support/harness/waiting.js";
+import { agentTest, getOutputLines, waitForOutput } from "../../support/agent/agent-fixture.ts";
+import type { Agent } from "../../support/agent/agents.ts";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.ts";
+import { eventually } from "../../support/harness/waiting.ts";
 
 // Each test runs two agent processes, and the tests run concurrently.
 const test = agentTest.extend<{ cluster: DrainCluster }>({

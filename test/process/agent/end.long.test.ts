@@ -4,12 +4,12 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { RpcClient } from "../../../src/rpc/client.js";
-import { agentTest, getOutputLines, waitForOutput } from "../../support/agent/agent-fixture.js";
-import { hasExited } from "../../support/handlers/handler-scripts.js";
-import { gossipdBin, gossipPort, rpcPort } from "../../support/harness/agent-process.js";
-import { freshIp } from "../../support/harness/loopback.js";
-import { eventually, pause } from "../../support/harness/waiting.js";
+import { RpcClient } from "../../../src/rpc/client.ts";
+import { agentTest, getOutputLines, waitForOutput } from "../../support/agent/agent-fixture.ts";
+import { hasExited } from "../../support/handlers/handler-scripts.ts";
+import { gossipdBin, gossipPort, rpcPort } from "../../support/harness/agent-process.ts";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { eventually, pause } from "../../support/harness/waiting.ts";
 
 const test = agentTest.concurrent;
 

@@ -1,9 +1,9 @@
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { RpcClient } from "../../../src/rpc/client.js";
-import { agentTest as test } from "../../support/agent/agent-fixture.js";
-import { eventually } from "../../support/harness/waiting.js";
+import { RpcClient } from "../../../src/rpc/client.ts";
+import { agentTest as test } from "../../support/agent/agent-fixture.ts";
+import { eventually } from "../../support/harness/waiting.ts";
 
 test("stays responsive during 5,000 events with a blocked handler and delivers the final state", async ({
   directory,

@@ -1,9 +1,9 @@
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { agentTest, runAgentToExit, waitForOutput } from "../../support/agent/agent-fixture.js";
-import { type Agent, runCli } from "../../support/agent/agents.js";
-import { handlersDir } from "../../support/handlers/handler-sandbox.js";
-import { eventually } from "../../support/harness/waiting.js";
+import { agentTest, runAgentToExit, waitForOutput } from "../../support/agent/agent-fixture.ts";
+import { type Agent, runCli } from "../../support/agent/agents.ts";
+import { handlersDir } from "../../support/handlers/handler-sandbox.ts";
+import { eventually } from "../../support/harness/waiting.ts";
 
 const test = agentTest.concurrent;
 

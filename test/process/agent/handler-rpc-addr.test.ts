@@ -1,9 +1,9 @@
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { agentTest as test } from "../../support/agent/agent-fixture.js";
-import { gossipdBin } from "../../support/harness/agent-process.js";
-import { eventually } from "../../support/harness/waiting.js";
+import { agentTest as test } from "../../support/agent/agent-fixture.ts";
+import { gossipdBin } from "../../support/harness/agent-process.ts";
+import { eventually } from "../../support/harness/waiting.ts";
 
 test("CLI commands in a handler connect to the agent that runs the handler", async ({
   directory,

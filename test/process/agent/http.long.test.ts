@@ -1,15 +1,15 @@
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { agentTest, joinLocalAgents, runAgentToExit } from "../../support/agent/agent-fixture.js";
-import type { Agent } from "../../support/agent/agents.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { httpUrl, openEventStream, startHttpAgent } from "../../support/http/http-client.js";
+import { agentTest, joinLocalAgents, runAgentToExit } from "../../support/agent/agent-fixture.ts";
+import type { Agent } from "../../support/agent/agents.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { httpUrl, openEventStream, startHttpAgent } from "../../support/http/http-client.ts";
 import {
   paths,
   validateAgainstSchema,
   validateResponse,
-} from "../../support/http/openapi-validation.js";
+} from "../../support/http/openapi-validation.ts";
 
 const test = agentTest.concurrent;
 

@@ -1,11 +1,11 @@
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import type { IntrospectionMethods } from "../../../src/observe/introspection-methods.js";
-import { agentTest, waitForOutput } from "../../support/agent/agent-fixture.js";
-import { runCli } from "../../support/agent/agents.js";
-import { freshIp } from "../../support/harness/loopback.js";
-import { eventually } from "../../support/harness/waiting.js";
+import type { IntrospectionMethods } from "../../../src/observe/introspection-methods.ts";
+import { agentTest, waitForOutput } from "../../support/agent/agent-fixture.ts";
+import { runCli } from "../../support/agent/agents.ts";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { eventually } from "../../support/harness/waiting.ts";
 
 const test = agentTest.concurrent;
 

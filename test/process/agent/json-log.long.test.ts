@@ -1,11 +1,11 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { agentTest, runAgentToExit } from "../../support/agent/agent-fixture.js";
-import { runCli } from "../../support/agent/agents.js";
-import { AgentProcess, agentCommands, gossipdBin } from "../../support/harness/agent-process.js";
-import { freshIp } from "../../support/harness/loopback.js";
-import { ManagedProcess } from "../../support/harness/managed-process.js";
+import { agentTest, runAgentToExit } from "../../support/agent/agent-fixture.ts";
+import { runCli } from "../../support/agent/agents.ts";
+import { AgentProcess, agentCommands, gossipdBin } from "../../support/harness/agent-process.ts";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { ManagedProcess } from "../../support/harness/managed-process.ts";
 
 // These tests run bin/gossipd.js, and therefore the bundle.
 const test = agentTest.concurrent;

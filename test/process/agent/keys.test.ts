@@ -1,9 +1,9 @@
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { RpcClient } from "../../../src/rpc/client.js";
-import { agentTest } from "../../support/agent/agent-fixture.js";
-import type { Agent } from "../../support/agent/agents.js";
+import { RpcClient } from "../../../src/rpc/client.ts";
+import { agentTest } from "../../support/agent/agent-fixture.ts";
+import type { Agent } from "../../support/agent/agents.ts";
 
 const test = agentTest.concurrent;
 const [oldKey, newKey] = [1, 2].map((fill) => Buffer.alloc(16, fill).toString("base64")) as [

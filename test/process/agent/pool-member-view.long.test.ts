@@ -1,9 +1,9 @@
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { agentTest } from "../../support/agent/agent-fixture.js";
-import { gossipdBin } from "../../support/harness/agent-process.js";
-import { freshIp } from "../../support/harness/loopback.js";
-import { eventually } from "../../support/harness/waiting.js";
+import { agentTest } from "../../support/agent/agent-fixture.ts";
+import { gossipdBin } from "../../support/harness/agent-process.ts";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { eventually } from "../../support/harness/waiting.ts";
 
 const test = agentTest.runIf(process.platform === "linux");
 

@@ -1,7 +1,7 @@
 import { existsSync } from "node:fs";
 import { expect } from "vitest";
-import { agentTest as test } from "../../support/agent/agent-fixture.js";
-import { requireLoopbackRange } from "../../support/harness/loopback.js";
+import { agentTest as test } from "../../support/agent/agent-fixture.ts";
+import { requireLoopbackRange } from "../../support/harness/loopback.ts";
 
 const seen: { directory: string; atTheEnd: Promise<boolean> }[] = [];
 

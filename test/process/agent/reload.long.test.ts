@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { agentTest, getOutputLines, waitForOutput } from "../../support/agent/agent-fixture.js";
+import { agentTest, getOutputLines, waitForOutput } from "../../support/agent/agent-fixture.ts";
 
 const test = agentTest.concurrent;
 

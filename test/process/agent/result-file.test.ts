@@ -3,10 +3,10 @@ import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from "nod
 import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, type TestContext } from "vitest";
-import { agentTest } from "../../support/agent/agent-fixture.js";
-import { AgentProcess, agentCommands } from "../../support/harness/agent-process.js";
-import { freshIp } from "../../support/harness/loopback.js";
-import { eventually } from "../../support/harness/waiting.js";
+import { agentTest } from "../../support/agent/agent-fixture.ts";
+import { AgentProcess, agentCommands } from "../../support/harness/agent-process.ts";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { eventually } from "../../support/harness/waiting.ts";
 
 const test = agentTest.concurrent;
 

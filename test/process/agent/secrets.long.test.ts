@@ -1,12 +1,12 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { agentTest, joinLocalAgents } from "../../support/agent/agent-fixture.js";
-import { runCli } from "../../support/agent/agents.js";
-import { freshIp } from "../../support/harness/loopback.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { httpUrl, openEventStream } from "../../support/http/http-client.js";
-import { paths } from "../../support/http/openapi-validation.js";
+import { agentTest, joinLocalAgents } from "../../support/agent/agent-fixture.ts";
+import { runCli } from "../../support/agent/agents.ts";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { httpUrl, openEventStream } from "../../support/http/http-client.ts";
+import { paths } from "../../support/http/openapi-validation.ts";
 
 const key = (fill: number): string => Buffer.alloc(32, fill).toString("base64");
 

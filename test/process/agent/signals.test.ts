@@ -1,7 +1,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { runTest as test } from "../../support/agent/run-fixture.js";
+import { runTest as test } from "../../support/agent/run-fixture.ts";
 
 /** Returns the environment that runs `code` in gossipd's process before its own code. */
 function preload(directory: string, code: string): Record<string, string> {

@@ -7,10 +7,10 @@ import {
   getOutputLines,
   runAgentToExit,
   waitForOutput,
-} from "../../support/agent/agent-fixture.js";
-import { gossipdBin, gossipPort } from "../../support/harness/agent-process.js";
-import { freshIp } from "../../support/harness/loopback.js";
-import { eventually } from "../../support/harness/waiting.js";
+} from "../../support/agent/agent-fixture.ts";
+import { gossipdBin, gossipPort } from "../../support/harness/agent-process.ts";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { eventually } from "../../support/harness/waiting.ts";
 
 const test = agentTest.concurrent;
 

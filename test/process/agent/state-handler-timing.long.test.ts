@@ -1,8 +1,8 @@
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { agentTest as test } from "../../support/agent/agent-fixture.js";
-import { eventually } from "../../support/harness/waiting.js";
+import { agentTest as test } from "../../support/agent/agent-fixture.ts";
+import { eventually } from "../../support/harness/waiting.ts";
 
 test("a state handler learns of a failure by timeout only after member-failed is emitted", async ({
   directory,

@@ -1,10 +1,10 @@
 import { once } from "node:events";
 import { createServer } from "node:net";
 import { expect } from "vitest";
-import { agentTest, waitForOutput } from "../../support/agent/agent-fixture.js";
-import { gossipPort } from "../../support/harness/agent-process.js";
-import { freshIp } from "../../support/harness/loopback.js";
-import { eventually } from "../../support/harness/waiting.js";
+import { agentTest, waitForOutput } from "../../support/agent/agent-fixture.ts";
+import { gossipPort } from "../../support/harness/agent-process.ts";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { eventually } from "../../support/harness/waiting.ts";
 
 const test = agentTest.concurrent;
 

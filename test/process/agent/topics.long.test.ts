@@ -1,10 +1,10 @@
 import { expect } from "vitest";
-import type { EventHistoryEntry } from "../../../src/observe/event-history.js";
-import { RpcClient } from "../../../src/rpc/client.js";
-import { agentTest, joinLocalAgents } from "../../support/agent/agent-fixture.js";
-import type { Agent } from "../../support/agent/agents.js";
-import { gossipPort } from "../../support/harness/agent-process.js";
-import { eventually, pause } from "../../support/harness/waiting.js";
+import type { EventHistoryEntry } from "../../../src/observe/event-history.ts";
+import { RpcClient } from "../../../src/rpc/client.ts";
+import { agentTest, joinLocalAgents } from "../../support/agent/agent-fixture.ts";
+import type { Agent } from "../../support/agent/agents.ts";
+import { gossipPort } from "../../support/harness/agent-process.ts";
+import { eventually, pause } from "../../support/harness/waiting.ts";
 
 const test = agentTest.concurrent;
 

@@ -1,11 +1,11 @@
 import { execFileSync } from "node:child_process";
 import { join } from "node:path";
 import { describe, expect } from "vitest";
-import { agentTest } from "../../support/agent/agent-fixture.js";
-import { runCli, waitForMemberStatuses } from "../../support/agent/agents.js";
-import { packageRoot } from "../../support/harness/agent-process.js";
-import { freshIp } from "../../support/harness/loopback.js";
-import { missingPrograms } from "../../support/system/programs.js";
+import { agentTest } from "../../support/agent/agent-fixture.ts";
+import { runCli, waitForMemberStatuses } from "../../support/agent/agents.ts";
+import { packageRoot } from "../../support/harness/agent-process.ts";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
 
 const test = agentTest.extend({
   within: async ({ directory }, use) => {

@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
-import { Sandbox, shells } from "../../support/handlers/handler-sandbox.js";
+import { Sandbox, shells } from "../../support/handlers/handler-sandbox.ts";
 import {
   hostileMembers,
   membersWithHostileTags,
   unrelatedMembers,
-} from "../../support/handlers/hostile-members.js";
+} from "../../support/handlers/hostile-members.ts";
 
 describe.for(shells)("backends.sh in $name", (shell) => {
   test("lists the alive members with the role, sorted by name", async () => {

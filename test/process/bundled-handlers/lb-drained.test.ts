@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { Sandbox, shells } from "../../support/handlers/handler-sandbox.js";
+import { Sandbox, shells } from "../../support/handlers/handler-sandbox.ts";
 
 /** Builds a `show stat` row with only the columns that the script reads. */
 const statRow = (server: string, inUse: number, status: string): string =>

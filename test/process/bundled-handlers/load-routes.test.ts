@@ -2,8 +2,8 @@ import { execFileSync } from "node:child_process";
 import { chmodSync, mkdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { packageRoot } from "../../support/harness/agent-process.js";
-import { tempDir } from "../../support/temp-dir.js";
+import { packageRoot } from "../../support/harness/agent-process.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 test("load-routes.sh installs a file that Traefik's user can read, whatever the umask", () => {
   const directory = tempDir({ "next.yml": "http: {}\n", curl: "#!/bin/sh\n" });

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { Sandbox, shells } from "../../support/handlers/handler-sandbox.js";
+import { Sandbox, shells } from "../../support/handlers/handler-sandbox.ts";
 
 const timestampPattern = "\\d{4}-\\d\\d-\\d\\dT\\d\\d:\\d\\d:\\d\\dZ";
 

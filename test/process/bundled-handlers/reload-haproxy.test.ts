@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { handlersDir, Sandbox, type ScriptResult } from "../../support/handlers/handler-sandbox.js";
+import { handlersDir, Sandbox, type ScriptResult } from "../../support/handlers/handler-sandbox.ts";
 
 /** Replies of HAProxy 3.2 to `reload`. */
 const busy = "Success=0\n--\nAnother reload is still in progress.\n";

@@ -1,6 +1,6 @@
 import { chmodSync, mkdirSync } from "node:fs";
 import { describe, expect, test } from "vitest";
-import { Sandbox, type Shell, shells } from "../../support/handlers/handler-sandbox.js";
+import { Sandbox, type Shell, shells } from "../../support/handlers/handler-sandbox.ts";
 
 function createRouterSandbox(shell?: Shell): Sandbox {
   const sandbox = new Sandbox(shell);

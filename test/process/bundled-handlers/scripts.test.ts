@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { handlersDir, Sandbox } from "../../support/handlers/handler-sandbox.js";
+import { handlersDir, Sandbox } from "../../support/handlers/handler-sandbox.ts";
 
 const scripts = readdirSync(handlersDir, { recursive: true, encoding: "utf8" }).filter((name) =>
   name.endsWith(".sh"),

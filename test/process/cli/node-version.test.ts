@@ -2,7 +2,7 @@ import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { packageRoot } from "../../support/harness/agent-process.js";
+import { packageRoot } from "../../support/harness/agent-process.ts";
 
 const { engines } = JSON.parse(readFileSync(join(packageRoot, "package.json"), "utf8"));
 const [major, minor] = engines.node.match(/\d+/g).map(Number);

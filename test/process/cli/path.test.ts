@@ -1,7 +1,7 @@
 import { join, resolve } from "node:path";
 import { expect, test } from "vitest";
-import { runCli } from "../../support/agent/agents.js";
-import { packageRoot } from "../../support/harness/agent-process.js";
+import { runCli } from "../../support/agent/agents.ts";
+import { packageRoot } from "../../support/harness/agent-process.ts";
 
 test.for([[], ["handlers"], ["handlers/lb/haproxy.cfg"]])(
   "path %s prints an absolute path in the package",

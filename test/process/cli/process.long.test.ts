@@ -3,13 +3,13 @@ import { once } from "node:events";
 import { symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { OperatorError } from "../../../src/base/errors.js";
-import { runCli } from "../../support/agent/agents.js";
-import { gossipdBin } from "../../support/harness/agent-process.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { createMember } from "../../support/members.js";
-import { TestRpcServer } from "../../support/rpc/test-server.js";
-import { tempDir } from "../../support/temp-dir.js";
+import { OperatorError } from "../../../src/base/errors.ts";
+import { runCli } from "../../support/agent/agents.ts";
+import { gossipdBin } from "../../support/harness/agent-process.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { createMember } from "../../support/members.ts";
+import { TestRpcServer } from "../../support/rpc/test-server.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 /** Each client command, with the prefix of its error message when authentication is required. */
 const clientCommands: readonly { args: string[]; error: string }[] = [

@@ -1,4 +1,4 @@
-import { agentTest, waitForOutput } from "../../support/agent/agent-fixture.js";
+import { agentTest, waitForOutput } from "../../support/agent/agent-fixture.ts";
 
 const test = agentTest.concurrent;
 

@@ -10,12 +10,12 @@ import {
 } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { agentTest } from "../../support/agent/agent-fixture.js";
-import { runCli } from "../../support/agent/agents.js";
-import { startEmbeddedAgent } from "../../support/agent/embedded-agent.js";
-import { runTest } from "../../support/agent/run-fixture.js";
-import { freshIp } from "../../support/harness/loopback.js";
-import { eventually } from "../../support/harness/waiting.js";
+import { agentTest } from "../../support/agent/agent-fixture.ts";
+import { runCli } from "../../support/agent/agents.ts";
+import { startEmbeddedAgent } from "../../support/agent/embedded-agent.ts";
+import { runTest } from "../../support/agent/run-fixture.ts";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { eventually } from "../../support/harness/waiting.ts";
 
 const test = agentTest.concurrent;
 

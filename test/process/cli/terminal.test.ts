@@ -1,12 +1,12 @@
 import { stripVTControlCharacters } from "node:util";
 import { describe, expect, test } from "vitest";
-import { renderTable } from "../../../src/cli/live/table.js";
-import { parseKeyPresses } from "../../../src/cli/live/tty-screen.js";
-import { supportsColours } from "../../../src/cli/standard-output.js";
-import { missingPty, Pty } from "../../support/cli/pty.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { createMember } from "../../support/members.js";
-import { TestRpcServer } from "../../support/rpc/test-server.js";
+import { renderTable } from "../../../src/cli/live/table.ts";
+import { parseKeyPresses } from "../../../src/cli/live/tty-screen.ts";
+import { supportsColours } from "../../../src/cli/standard-output.ts";
+import { missingPty, Pty } from "../../support/cli/pty.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { createMember } from "../../support/members.ts";
+import { TestRpcServer } from "../../support/rpc/test-server.ts";
 
 test.for([
   [true, {}, true],

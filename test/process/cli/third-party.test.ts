@@ -1,6 +1,6 @@
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { packageRoot } from "../../support/harness/agent-process.js";
+import { packageRoot } from "../../support/harness/agent-process.ts";
 
 const { bundledPackages, checkDeclared } = await import(
   join(packageRoot, "scripts/build/third-party.js")

@@ -5,10 +5,10 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { build } from "esbuild";
 import { expect, test } from "vitest";
-import { gossipPort } from "../../support/harness/agent-process.js";
-import { freshIp } from "../../support/harness/loopback.js";
-import { servicePort } from "../../support/system/ports.js";
-import { tempDir } from "../../support/temp-dir.js";
+import { gossipPort } from "../../support/harness/agent-process.ts";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { servicePort } from "../../support/system/ports.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
 const library = JSON.stringify(join(root, "dist/bundle/lib/index.js"));

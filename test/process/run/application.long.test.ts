@@ -2,10 +2,10 @@ import { chmodSync, existsSync, readFileSync, rmSync, writeFileSync } from "node
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { readProcessEntrySync } from "../../../src/system/processes/processes.js";
-import { isProcessAlive, runTest } from "../../support/agent/run-fixture.js";
-import { gossipdBin } from "../../support/harness/agent-process.js";
-import { eventually, pause } from "../../support/harness/waiting.js";
+import { readProcessEntrySync } from "../../../src/system/processes/processes.ts";
+import { isProcessAlive, runTest } from "../../support/agent/run-fixture.ts";
+import { gossipdBin } from "../../support/harness/agent-process.ts";
+import { eventually, pause } from "../../support/harness/waiting.ts";
 
 const test = runTest.concurrent;
 

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "vitest";
-import { runTest as test } from "../../support/agent/run-fixture.js";
-import { eventually } from "../../support/harness/waiting.js";
+import { runTest as test } from "../../support/agent/run-fixture.ts";
+import { eventually } from "../../support/harness/waiting.ts";
 
 test("warns in the log and in doctor if the agent is paused again and again", async ({
   script,

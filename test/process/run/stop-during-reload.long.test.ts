@@ -1,8 +1,8 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { runTest as test } from "../../support/agent/run-fixture.js";
-import { eventually } from "../../support/harness/waiting.js";
+import { runTest as test } from "../../support/agent/run-fixture.ts";
+import { eventually } from "../../support/harness/waiting.ts";
 
 test("a pool's running script delays the proxy's stop signal, but not until it ends", async ({
   directory,

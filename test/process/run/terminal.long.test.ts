@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
-import { missingPty, Pty } from "../../support/cli/pty.js";
-import { gossipdBin, gossipPort } from "../../support/harness/agent-process.js";
-import { freshIp } from "../../support/harness/loopback.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
+import { missingPty, Pty } from "../../support/cli/pty.ts";
+import { gossipdBin, gossipPort } from "../../support/harness/agent-process.ts";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
 
 const ctrlC = "\u0003";
 const ctrlZ = "\u001a";

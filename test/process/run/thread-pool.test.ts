@@ -1,10 +1,10 @@
 import { readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished } from "vitest";
-import { runTest as test } from "../../support/agent/run-fixture.js";
-import { AgentProcess, agentCommands } from "../../support/harness/agent-process.js";
-import { freshIp } from "../../support/harness/loopback.js";
-import { missingPrograms } from "../../support/system/programs.js";
+import { runTest as test } from "../../support/agent/run-fixture.ts";
+import { AgentProcess, agentCommands } from "../../support/harness/agent-process.ts";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
 
 const makeKey = (byte) => Buffer.alloc(32, byte).toString("base64");
 const countThreads = ({ pid }) => readdirSync(`/proc/${pid}/task`).length;

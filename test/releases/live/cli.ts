@@ -1,6 +1,6 @@
-import { type Fact, listFacts } from "../snapshot.js";
-import { type Environment, type RunningAgent, rpcToken } from "./agent.js";
-import { listFieldPaths } from "./field-paths.js";
+import { type Fact, listFacts } from "../snapshot.ts";
+import { type Environment, type RunningAgent, rpcToken } from "./agent.ts";
+import { listFieldPaths } from "./field-paths.ts";
 
 /** Lists the commands and flags from the fish completion script. */
 export async function observeFlags({ run }: RunningAgent): Promise<Fact[]> {

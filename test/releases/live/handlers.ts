@@ -1,8 +1,8 @@
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { eventually } from "../../support/harness/waiting.js";
-import { type Fact, listFacts } from "../snapshot.js";
-import type { RunningAgent } from "./agent.js";
+import { eventually } from "../../support/harness/waiting.ts";
+import { type Fact, listFacts } from "../snapshot.ts";
+import type { RunningAgent } from "./agent.ts";
 
 /** Lists the environment variables and the standard input of event handlers. Must follow `observeRpc`. */
 export async function observeHandlers({ directory, ip }: RunningAgent): Promise<Fact[]> {

@@ -1,9 +1,9 @@
-import type { Fact } from "../snapshot.js";
-import type { RunningAgent } from "./agent.js";
-import { observeExitCodes, observeFlags, observeJsonOutput, observeSettings } from "./cli.js";
-import { observeHandlers } from "./handlers.js";
-import { observeHttpApi, observeMetrics } from "./http.js";
-import { observeRpc } from "./rpc.js";
+import type { Fact } from "../snapshot.ts";
+import type { RunningAgent } from "./agent.ts";
+import { observeExitCodes, observeFlags, observeJsonOutput, observeSettings } from "./cli.ts";
+import { observeHandlers } from "./handlers.ts";
+import { observeHttpApi, observeMetrics } from "./http.ts";
+import { observeRpc } from "./rpc.ts";
 
 /** Lists the public interfaces of a running agent and its CLI. */
 export async function observeSurface(agent: RunningAgent): Promise<Fact[]> {

@@ -1,8 +1,8 @@
-import { eventually } from "../../support/harness/waiting.js";
-import { RawRpcClient } from "../../support/rpc/raw-client.js";
-import { type Fact, listFacts } from "../snapshot.js";
-import { type RunningAgent, rpcToken } from "./agent.js";
-import { isRecord, listFieldPaths } from "./field-paths.js";
+import { eventually } from "../../support/harness/waiting.ts";
+import { RawRpcClient } from "../../support/rpc/raw-client.ts";
+import { type Fact, listFacts } from "../snapshot.ts";
+import { type RunningAgent, rpcToken } from "./agent.ts";
+import { isRecord, listFieldPaths } from "./field-paths.ts";
 
 const nanosPerMilli = 1_000_000;
 

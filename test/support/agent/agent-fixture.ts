@@ -1,9 +1,9 @@
 import { test } from "vitest";
-import { gossipPort } from "../harness/agent-process.js";
-import { freshIp } from "../harness/loopback.js";
-import { createTempDir, removeTempDir } from "../harness/temp-dir.js";
-import { eventually } from "../harness/waiting.js";
-import { Agent, type AgentOptions, runCli } from "./agents.js";
+import { gossipPort } from "../harness/agent-process.ts";
+import { freshIp } from "../harness/loopback.ts";
+import { createTempDir, removeTempDir } from "../harness/temp-dir.ts";
+import { eventually } from "../harness/waiting.ts";
+import { Agent, type AgentOptions, runCli } from "./agents.ts";
 
 export type StartAgent = (
   args?: readonly string[],

@@ -1,14 +1,14 @@
-import { toMemberJson } from "../../../src/cli/members/list.js";
-import { RpcClient } from "../../../src/rpc/client.js";
+import { toMemberJson } from "../../../src/cli/members/list.ts";
+import { RpcClient } from "../../../src/rpc/client.ts";
 import {
   type AgentKind,
   AgentProcess,
   type AgentProcessOptions,
   agentCommands,
   rpcPort,
-} from "../harness/agent-process.js";
-import { ManagedProcess } from "../harness/managed-process.js";
-import { defaultWaitTimeout, eventually } from "../harness/waiting.js";
+} from "../harness/agent-process.ts";
+import { ManagedProcess } from "../harness/managed-process.ts";
+import { defaultWaitTimeout, eventually } from "../harness/waiting.ts";
 
 export interface CliResult {
   readonly code: number | null;

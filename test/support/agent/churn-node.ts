@@ -1,9 +1,9 @@
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { RpcClient } from "../../../src/rpc/client.js";
-import type { AgentKind } from "../harness/agent-process.js";
-import { Agent, type CliResult } from "./agents.js";
-import type { AgentSession, EventLedger } from "./churn-ledger.js";
+import { RpcClient } from "../../../src/rpc/client.ts";
+import type { AgentKind } from "../harness/agent-process.ts";
+import { Agent, type CliResult } from "./agents.ts";
+import type { AgentSession, EventLedger } from "./churn-ledger.ts";
 
 export interface ChurnNodeOptions {
   readonly name: string;

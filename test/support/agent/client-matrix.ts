@@ -1,6 +1,6 @@
-import type { AgentKind } from "../harness/agent-process.js";
-import { defaultWaitTimeout, eventually } from "../harness/waiting.js";
-import { type Agent, type CliResult, runCli } from "./agents.js";
+import type { AgentKind } from "../harness/agent-process.ts";
+import { defaultWaitTimeout, eventually } from "../harness/waiting.ts";
+import { type Agent, type CliResult, runCli } from "./agents.ts";
 
 const kinds: readonly AgentKind[] = ["serf", "gossipd"];
 

@@ -1,9 +1,9 @@
 import { onTestFinished } from "vitest";
-import { gossipPort } from "../harness/agent-process.js";
-import { freshIp } from "../harness/loopback.js";
+import { gossipPort } from "../harness/agent-process.ts";
+import { freshIp } from "../harness/loopback.ts";
 // Imported eagerly so that the first test that starts an agent does not pay for the lazy import.
-import "../../../src/lib/embedded.js";
-import { Agent, type AgentOptions } from "../../../src/lib/index.js";
+import "../../../src/lib/embedded.ts";
+import { Agent, type AgentOptions } from "../../../src/lib/index.ts";
 
 /** Starts an embedded agent on a unique loopback address and stops it when the test finishes. */
 export async function startEmbeddedAgent(options: AgentOptions = {}): Promise<Agent> {

@@ -1,17 +1,17 @@
 import { onTestFinished } from "vitest";
-import { SerfDriver } from "../../../src/agent/net/sockets/driver.js";
-import { generateNonce } from "../../../src/agent/net/sockets/nonce.js";
-import { type GossipSockets, openGossipSockets } from "../../../src/agent/net/sockets/sockets.js";
-import type { TcpLimits } from "../../../src/agent/net/sockets/tcp-streams.js";
-import { type Address, parseIp, unmapIpv4 } from "../../../src/base/cluster/address.js";
-import type { Bytes, Millis } from "../../../src/base/units.js";
-import { type SerfConfig, serfDefaults } from "../../../src/serf/config.js";
-import type { SerfEvent } from "../../../src/serf/events.js";
-import { Serf } from "../../../src/serf/serf.js";
-import { timingProfiles } from "../../../src/swim/config.js";
-import type { JoinResult } from "../../../src/swim/join.js";
-import { requireLoopbackRange } from "../harness/loopback.js";
-import { RecordedLog } from "../recorded-log.js";
+import { SerfDriver } from "../../../src/agent/net/sockets/driver.ts";
+import { generateNonce } from "../../../src/agent/net/sockets/nonce.ts";
+import { type GossipSockets, openGossipSockets } from "../../../src/agent/net/sockets/sockets.ts";
+import type { TcpLimits } from "../../../src/agent/net/sockets/tcp-streams.ts";
+import { type Address, parseIp, unmapIpv4 } from "../../../src/base/cluster/address.ts";
+import type { Bytes, Millis } from "../../../src/base/units.ts";
+import { type SerfConfig, serfDefaults } from "../../../src/serf/config.ts";
+import type { SerfEvent } from "../../../src/serf/events.ts";
+import { Serf } from "../../../src/serf/serf.ts";
+import { timingProfiles } from "../../../src/swim/config.ts";
+import type { JoinResult } from "../../../src/swim/join.ts";
+import { requireLoopbackRange } from "../harness/loopback.ts";
+import { RecordedLog } from "../recorded-log.ts";
 
 /** A real Serf member on a loopback address and an ephemeral port. */
 export interface LoopbackMember {

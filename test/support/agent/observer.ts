@@ -1,16 +1,16 @@
 import { createSocket, type Socket as UdpSocket } from "node:dgram";
 import { once } from "node:events";
 import { connect, createServer, type Server } from "node:net";
-import { lzwDecompress } from "../../../src/wire/lzw.js";
-import { decodePacket, encodePacketMessage } from "../../../src/wire/packet.js";
-import { encodeSerfMessage, encodeTags } from "../../../src/wire/serf-codec.js";
-import { encodeStreamMessage, StreamReader } from "../../../src/wire/stream.js";
+import { lzwDecompress } from "../../../src/wire/lzw.ts";
+import { decodePacket, encodePacketMessage } from "../../../src/wire/packet.ts";
+import { encodeSerfMessage, encodeTags } from "../../../src/wire/serf-codec.ts";
+import { encodeStreamMessage, StreamReader } from "../../../src/wire/stream.ts";
 import type {
   AliveMessage,
   PacketMessage,
   StreamMessage,
-} from "../../../src/wire/swim-messages.js";
-import { readMsgpackShape } from "./msgpack-shape.js";
+} from "../../../src/wire/swim-messages.ts";
+import { readMsgpackShape } from "./msgpack-shape.ts";
 
 /** A decoded frame received from an agent. */
 export interface CapturedFrame {

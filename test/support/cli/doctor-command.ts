@@ -1,6 +1,6 @@
-import { runCommandLine } from "../../../src/cli/main.js";
-import type { Finding } from "../../../src/doctor/finding.js";
-import { FakeTerminal } from "./fake-terminal.js";
+import { runCommandLine } from "../../../src/cli/main.ts";
+import type { Finding } from "../../../src/doctor/finding.ts";
+import { FakeTerminal } from "./fake-terminal.ts";
 
 export interface DoctorResult {
   readonly code: number;

@@ -1,4 +1,4 @@
-import type { Terminal, TerminalScreen, TerminalScreenListener } from "../../../src/cli/command.js";
+import type { Terminal, TerminalScreen, TerminalScreenListener } from "../../../src/cli/command.ts";
 
 /** A `Terminal` that records its output. */
 export class FakeTerminal implements Terminal {

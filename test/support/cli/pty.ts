@@ -3,10 +3,10 @@ import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
-import { gossipdBin } from "../harness/agent-process.js";
-import { createTempDir, removeTempDir } from "../harness/temp-dir.js";
-import { eventually } from "../harness/waiting.js";
-import { missingPrograms, missingVersion } from "../system/programs.js";
+import { gossipdBin } from "../harness/agent-process.ts";
+import { createTempDir, removeTempDir } from "../harness/temp-dir.ts";
+import { eventually } from "../harness/waiting.ts";
+import { missingPrograms, missingVersion } from "../system/programs.ts";
 
 /** Whether a program that {@link Pty} runs is missing. The BSD version of script(1) has other options. */
 export function missingPty(): boolean {

@@ -1,6 +1,6 @@
-import { runCommandLine } from "../../../src/cli/main.js";
-import type { TestRpcServer } from "../rpc/test-server.js";
-import { FakeTerminal } from "./fake-terminal.js";
+import { runCommandLine } from "../../../src/cli/main.ts";
+import type { TestRpcServer } from "../rpc/test-server.ts";
+import { FakeTerminal } from "./fake-terminal.ts";
 
 export interface CommandResult {
   readonly code: number;

@@ -1,8 +1,8 @@
-import type { KeyOperation, KeyReport } from "../../../src/base/cluster/key-report.js";
-import type { Bytes } from "../../../src/base/units.js";
-import { seconds } from "../../../src/base/units.js";
-import { Keyring } from "../../../src/wire/keyring.js";
-import { type ClusterNode, type NodeOptions, SerfCluster } from "./serf-cluster.js";
+import type { KeyOperation, KeyReport } from "../../../src/base/cluster/key-report.ts";
+import type { Bytes } from "../../../src/base/units.ts";
+import { seconds } from "../../../src/base/units.ts";
+import { Keyring } from "../../../src/wire/keyring.ts";
+import { type ClusterNode, type NodeOptions, SerfCluster } from "./serf-cluster.ts";
 
 /** A node and its keyring. The keyring is undefined if encryption is disabled. */
 export interface KeyringNode {

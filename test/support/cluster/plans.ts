@@ -1,5 +1,5 @@
 import { readFileSync } from "node:fs";
-import type { TrialPlan } from "../trial/plan.js";
+import type { TrialPlan } from "../trial/plan.ts";
 
 /**
  * Loads a plan from test/fixtures/plans. Plans are written by `npm run sim -- --seed N --save

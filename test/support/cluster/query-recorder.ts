@@ -1,10 +1,10 @@
-import type { Bytes, Instant } from "../../../src/base/units.js";
+import type { Bytes, Instant } from "../../../src/base/units.ts";
 import type {
   QueryListener,
   QueryParams,
   RunningQuery,
-} from "../../../src/serf/queries/query-manager.js";
-import type { ClusterNode, SerfCluster } from "./serf-cluster.js";
+} from "../../../src/serf/queries/query-manager.ts";
+import type { ClusterNode, SerfCluster } from "./serf-cluster.ts";
 
 /** Records the acks and responses of one query in arrival order. */
 export class QueryRecorder implements QueryListener {

@@ -1,23 +1,23 @@
-import type { Address } from "../../../src/base/cluster/address.js";
-import { SeededRandom } from "../../../src/base/random.js";
-import type { Bytes, Instant, Millis } from "../../../src/base/units.js";
-import type { SerfHost } from "../../../src/serf/base-context.js";
-import type { SerfConfig } from "../../../src/serf/config.js";
-import type { MemberEvent, SerfEvent, SerfOutput } from "../../../src/serf/events.js";
-import type { SeedSource } from "../../../src/serf/extensions/seed-joiner.js";
-import { Serf } from "../../../src/serf/serf.js";
+import type { Address } from "../../../src/base/cluster/address.ts";
+import { SeededRandom } from "../../../src/base/random.ts";
+import type { Bytes, Instant, Millis } from "../../../src/base/units.ts";
+import type { SerfHost } from "../../../src/serf/base-context.ts";
+import type { SerfConfig } from "../../../src/serf/config.ts";
+import type { MemberEvent, SerfEvent, SerfOutput } from "../../../src/serf/events.ts";
+import type { SeedSource } from "../../../src/serf/extensions/seed-joiner.ts";
+import { Serf } from "../../../src/serf/serf.ts";
 import {
   formatCompactedSnapshot,
   formatSnapshotRecord,
   type SnapshotRecord,
   type SnapshotState,
-} from "../../../src/serf/snapshot/snapshot.js";
-import { replaySnapshot } from "../../../src/serf/snapshot/snapshot-replay.js";
-import { ClusterSimulator, type SimNode } from "../../../src/sim/engine/cluster-simulator.js";
-import { defaultNetworkConditions, type NetworkFault } from "../../../src/sim/engine/network.js";
-import type { SimProcess } from "../../../src/sim/engine/sim-process.js";
-import type { NodeState } from "../../../src/wire/swim-messages.js";
-import { RecordedLog } from "../recorded-log.js";
+} from "../../../src/serf/snapshot/snapshot.ts";
+import { replaySnapshot } from "../../../src/serf/snapshot/snapshot-replay.ts";
+import { ClusterSimulator, type SimNode } from "../../../src/sim/engine/cluster-simulator.ts";
+import { defaultNetworkConditions, type NetworkFault } from "../../../src/sim/engine/network.ts";
+import type { SimProcess } from "../../../src/sim/engine/sim-process.ts";
+import type { NodeState } from "../../../src/wire/swim-messages.ts";
+import { RecordedLog } from "../recorded-log.ts";
 
 export interface ClusterOptions {
   readonly seed?: number;

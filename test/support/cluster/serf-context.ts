@@ -1,14 +1,14 @@
-import { SeededRandom } from "../../../src/base/random.js";
-import type { Instant } from "../../../src/base/units.js";
-import { createSerfBaseContext } from "../../../src/serf/base-context.js";
-import { type SerfConfig, serfDefaults } from "../../../src/serf/config.js";
-import type { SerfContext } from "../../../src/serf/context.js";
-import { MemberEventCoalescer } from "../../../src/serf/member-event-coalescer.js";
-import { UserEventManager } from "../../../src/serf/user-events.js";
-import { timingProfiles } from "../../../src/swim/config.js";
-import { emptyBytes } from "../../../src/wire/bytes.js";
-import { RecordedLog } from "../recorded-log.js";
-import { peerAddress } from "./serf-harness.js";
+import { SeededRandom } from "../../../src/base/random.ts";
+import type { Instant } from "../../../src/base/units.ts";
+import { createSerfBaseContext } from "../../../src/serf/base-context.ts";
+import { type SerfConfig, serfDefaults } from "../../../src/serf/config.ts";
+import type { SerfContext } from "../../../src/serf/context.ts";
+import { MemberEventCoalescer } from "../../../src/serf/member-event-coalescer.ts";
+import { UserEventManager } from "../../../src/serf/user-events.ts";
+import { timingProfiles } from "../../../src/swim/config.ts";
+import { emptyBytes } from "../../../src/wire/bytes.ts";
+import { RecordedLog } from "../recorded-log.ts";
+import { peerAddress } from "./serf-harness.ts";
 
 /** Partial stubs for the components of the context. */
 type ContextOverrides = {

@@ -1,17 +1,17 @@
-import type { Address } from "../../../src/base/cluster/address.js";
-import { assert } from "../../../src/base/errors.js";
-import type { Bytes, Millis } from "../../../src/base/units.js";
-import { openPacket } from "../../../src/wire/envelope.js";
-import { decodePacket, encodePacketMessage } from "../../../src/wire/packet.js";
-import { decodeSerfMessage, encodeSerfMessage, encodeTags } from "../../../src/wire/serf-codec.js";
-import type { SerfMessage, SerfPushPull } from "../../../src/wire/serf-messages.js";
-import { encodeStreamMessage, StreamReader } from "../../../src/wire/stream.js";
+import type { Address } from "../../../src/base/cluster/address.ts";
+import { assert } from "../../../src/base/errors.ts";
+import type { Bytes, Millis } from "../../../src/base/units.ts";
+import { openPacket } from "../../../src/wire/envelope.ts";
+import { decodePacket, encodePacketMessage } from "../../../src/wire/packet.ts";
+import { decodeSerfMessage, encodeSerfMessage, encodeTags } from "../../../src/wire/serf-codec.ts";
+import type { SerfMessage, SerfPushPull } from "../../../src/wire/serf-messages.ts";
+import { encodeStreamMessage, StreamReader } from "../../../src/wire/stream.ts";
 import type {
   PacketMessage,
   PushNodeState,
   StreamMessage,
-} from "../../../src/wire/swim-messages.js";
-import { type ClusterNode, type NodeOptions, SerfCluster } from "./serf-cluster.js";
+} from "../../../src/wire/swim-messages.ts";
+import { type ClusterNode, type NodeOptions, SerfCluster } from "./serf-cluster.ts";
 
 /** The protocol versions that a stock Serf agent advertises. */
 export const stockVersions = Uint8Array.of(1, 5, 2, 2, 5, 5);

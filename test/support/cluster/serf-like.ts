@@ -1,6 +1,6 @@
-import type { Member, MemberEventKind } from "../../../src/base/cluster/member.js";
-import { type Instant, seconds } from "../../../src/base/units.js";
-import type { ClusterNode, NodeOptions } from "./serf-cluster.js";
+import type { Member, MemberEventKind } from "../../../src/base/cluster/member.ts";
+import { type Instant, seconds } from "../../../src/base/units.ts";
+import type { ClusterNode, NodeOptions } from "./serf-cluster.ts";
 
 /**
  * Node options that disable gossipd's extensions and event coalescing, so that the node sees the

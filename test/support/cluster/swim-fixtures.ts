@@ -1,12 +1,12 @@
-import { formatAddress } from "../../../src/base/cluster/address.js";
-import { noGossipExtensions, type SwimConfig, timingProfiles } from "../../../src/swim/config.js";
-import type { StreamId } from "../../../src/swim/host.js";
+import { formatAddress } from "../../../src/base/cluster/address.ts";
+import { noGossipExtensions, type SwimConfig, timingProfiles } from "../../../src/swim/config.ts";
+import type { StreamId } from "../../../src/swim/host.ts";
 import type {
   DeadMessage,
   PacketMessage,
   SuspectMessage,
-} from "../../../src/wire/swim-messages.js";
-import { makeAliveMessage, SwimHarness } from "./swim-host.js";
+} from "../../../src/wire/swim-messages.ts";
+import { makeAliveMessage, SwimHarness } from "./swim-host.ts";
 
 /** The LAN profile without probes and periodic push/pulls. */
 export const quietTiming = { ...timingProfiles.lan, probeInterval: 1e9, pushPullInterval: 1e9 };

@@ -2,7 +2,7 @@ import { createSocket } from "node:dgram";
 import { Resolver } from "node:dns/promises";
 import { once } from "node:events";
 import { connect } from "node:net";
-import { type DecodedResponse, decodeResponse, encodeQuery } from "./query-helpers.js";
+import { type DecodedResponse, decodeResponse, encodeQuery } from "./query-helpers.ts";
 
 /** Creates a c-ares resolver that queries the server at `address`. */
 export function createResolver(address: string): Resolver {

@@ -14,7 +14,7 @@
  * A page without `test hosts` has a single host, `host1` at 192.0.2.7. Blocks run on the first host
  * until a `test on` comment selects others.
  */
-import { readDocPage } from "./doc-pages.js";
+import { readDocPage } from "./doc-pages.ts";
 
 interface DocHost {
   readonly name: string;

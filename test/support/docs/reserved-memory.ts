@@ -1,4 +1,4 @@
-import { readDocPage } from "./doc-pages.js";
+import { readDocPage } from "./doc-pages.ts";
 
 /** Returns the memory that the containers guide tells its readers to reserve for the agent. */
 export function readReservedMebibytes(): number {

@@ -1,7 +1,7 @@
-import type { Member, MemberEventKind } from "../../../src/base/cluster/member.js";
-import type { LogFields, StructuredLogger } from "../../../src/base/log.js";
-import type { MemberEvent, QueryEvent, UserEvent } from "../../../src/serf/events.js";
-import { createMember } from "../members.js";
+import type { Member, MemberEventKind } from "../../../src/base/cluster/member.ts";
+import type { LogFields, StructuredLogger } from "../../../src/base/log.ts";
+import type { MemberEvent, QueryEvent, UserEvent } from "../../../src/serf/events.ts";
+import { createMember } from "../members.ts";
 
 export function memberEvent(kind: MemberEventKind, ...members: Member[]): MemberEvent {
   return { kind, members };

@@ -12,9 +12,9 @@ import {
 import { join, resolve as resolvePath } from "node:path";
 import { fileURLToPath } from "node:url";
 import { onTestFinished, TestRunner } from "vitest";
-import { formatGoJson } from "../../../src/cli/output.js";
-import { createTempDir, removeTempDir } from "../harness/temp-dir.js";
-import { findProgram, missingPrograms } from "../system/programs.js";
+import { formatGoJson } from "../../../src/cli/output.ts";
+import { createTempDir, removeTempDir } from "../harness/temp-dir.ts";
+import { findProgram, missingPrograms } from "../system/programs.ts";
 
 export const handlersDir = fileURLToPath(new URL("../../../handlers/", import.meta.url));
 

@@ -3,17 +3,17 @@ import { closeSync, constants, existsSync, openSync, readFileSync, writeSync } f
 import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { onTestFinished } from "vitest";
-import { getErrnoCode } from "../../../src/base/system-errors.js";
-import { TimerQueue } from "../../../src/base/time/timers.js";
-import type { Millis } from "../../../src/base/units.js";
-import { EventHub, type EventHubOptions } from "../../../src/handlers/dispatch/event-hub.js";
-import { parseAnyHandlerSpec } from "../../../src/handlers/dispatch/handler-spec.js";
-import { scheduleTimeout } from "../../../src/system/timers.js";
-import { createTempDir, removeTempDir } from "../harness/temp-dir.js";
-import { eventually } from "../harness/waiting.js";
-import { createMember } from "../members.js";
-import { findProgram } from "../system/programs.js";
-import { createRecordingLog } from "./handler-events.js";
+import { getErrnoCode } from "../../../src/base/system-errors.ts";
+import { TimerQueue } from "../../../src/base/time/timers.ts";
+import type { Millis } from "../../../src/base/units.ts";
+import { EventHub, type EventHubOptions } from "../../../src/handlers/dispatch/event-hub.ts";
+import { parseAnyHandlerSpec } from "../../../src/handlers/dispatch/handler-spec.ts";
+import { scheduleTimeout } from "../../../src/system/timers.ts";
+import { createTempDir, removeTempDir } from "../harness/temp-dir.ts";
+import { eventually } from "../harness/waiting.ts";
+import { createMember } from "../members.ts";
+import { findProgram } from "../system/programs.ts";
+import { createRecordingLog } from "./handler-events.ts";
 
 /**
  * Creates an `EventHub` that runs real scripts, with a temporary directory available to them as

@@ -1,4 +1,4 @@
-import type { ListedMember } from "./handler-sandbox.js";
+import type { ListedMember } from "./handler-sandbox.ts";
 
 /** Payloads that attempt command injection or try to break out of a line, word or quote. */
 const payloads: readonly string[] = [

@@ -1,10 +1,10 @@
-import { formatAddress } from "../../../src/base/cluster/address.js";
-import type { Member } from "../../../src/base/cluster/member.js";
+import { formatAddress } from "../../../src/base/cluster/address.ts";
+import type { Member } from "../../../src/base/cluster/member.ts";
 import {
   matchesEventFilter,
   parseStreamFilters,
-} from "../../../src/handlers/dispatch/handler-spec.js";
-import type { MemberEvent } from "../../../src/serf/events.js";
+} from "../../../src/handlers/dispatch/handler-spec.ts";
+import type { MemberEvent } from "../../../src/serf/events.ts";
 
 /** Event filters that are sufficient for a handler script that maintains a server list. */
 export const serverListFilters = [

@@ -1,8 +1,8 @@
-import { type RandomSource, randomIntBelow } from "../../../src/base/random.js";
-import type { Instant, Millis } from "../../../src/base/units.js";
-import type { SerfEvent } from "../../../src/serf/events.js";
-import { ModelScript } from "./model-script.js";
-import { VirtualHub } from "./virtual-hub.js";
+import { type RandomSource, randomIntBelow } from "../../../src/base/random.ts";
+import type { Instant, Millis } from "../../../src/base/units.ts";
+import type { SerfEvent } from "../../../src/serf/events.ts";
+import { ModelScript } from "./model-script.ts";
+import { VirtualHub } from "./virtual-hub.ts";
 
 interface SlowScriptOptions {
   readonly filter: string;

@@ -1,7 +1,7 @@
 import { join } from "node:path";
-import type { Millis } from "../../../src/base/units.js";
-import { findPackageRoot } from "../../../src/system/package-root.js";
-import { ManagedProcess, type ManagedProcessOptions } from "./managed-process.js";
+import type { Millis } from "../../../src/base/units.ts";
+import { findPackageRoot } from "../../../src/system/package-root.ts";
+import { ManagedProcess, type ManagedProcessOptions } from "./managed-process.ts";
 
 export const packageRoot = findPackageRoot();
 

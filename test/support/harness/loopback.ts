@@ -1,7 +1,7 @@
 import { createSocket } from "node:dgram";
 import { type EventEmitter, once } from "node:events";
 import { createServer } from "node:net";
-import { OperatorError } from "../../../src/base/errors.js";
+import { OperatorError } from "../../../src/base/errors.ts";
 
 /**
  * Start of the range from which ports are picked. It lies below the ephemeral range, so an outgoing

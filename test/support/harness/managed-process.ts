@@ -1,11 +1,11 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { tmpdir } from "node:os";
 import { createInterface } from "node:readline";
-import { OperatorError } from "../../../src/base/errors.js";
-import type { Millis } from "../../../src/base/units.js";
-import { type Environment, signalGroup } from "../../../src/system/processes/process-group.js";
-import { readChildPids } from "./child-pids.js";
-import { defaultWaitTimeout, pollUntil, withDeadline } from "./waiting.js";
+import { OperatorError } from "../../../src/base/errors.ts";
+import type { Millis } from "../../../src/base/units.ts";
+import { type Environment, signalGroup } from "../../../src/system/processes/process-group.ts";
+import { readChildPids } from "./child-pids.ts";
+import { defaultWaitTimeout, pollUntil, withDeadline } from "./waiting.ts";
 
 /** Maximum captured output in characters. Beyond it, the older half is dropped. */
 const maxOutputChars = 16_000_000;

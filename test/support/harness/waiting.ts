@@ -1,5 +1,5 @@
-import { OperatorError } from "../../../src/base/errors.js";
-import type { Millis } from "../../../src/base/units.js";
+import { OperatorError } from "../../../src/base/errors.ts";
+import type { Millis } from "../../../src/base/units.ts";
 
 /**
  * Default timeout for waits. With real agents, an update that gossip missed arrives with the next

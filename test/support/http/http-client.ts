@@ -1,8 +1,8 @@
 import { expect } from "vitest";
-import type { StartAgent } from "../agent/agent-fixture.js";
-import type { Agent, AgentOptions } from "../agent/agents.js";
-import { freshIp } from "../harness/loopback.js";
-import { eventually } from "../harness/waiting.js";
+import type { StartAgent } from "../agent/agent-fixture.ts";
+import type { Agent, AgentOptions } from "../agent/agents.ts";
+import { freshIp } from "../harness/loopback.ts";
+import { eventually } from "../harness/waiting.ts";
 
 export function httpUrl({ ip }: Agent): string {
   return `http://${ip}:7380`;

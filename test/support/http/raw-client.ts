@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { onTestFinished } from "vitest";
-import { eventually } from "../harness/waiting.js";
+import { eventually } from "../harness/waiting.ts";
 
 /** A raw TCP client for sending arbitrary bytes to the HTTP server. */
 export class RawHttpClient {

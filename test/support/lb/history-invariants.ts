@@ -1,9 +1,9 @@
 import { expect } from "vitest";
-import type { Instant, Millis } from "../../../src/base/units.js";
-import { BalancerCommands } from "./balancer-commands.js";
-import { extractUnmanagedLines, isValidConfig } from "./fake-proxy.js";
-import type { Invariant } from "./history.js";
-import type { World } from "./world.js";
+import type { Instant, Millis } from "../../../src/base/units.ts";
+import { BalancerCommands } from "./balancer-commands.ts";
+import { extractUnmanagedLines, isValidConfig } from "./fake-proxy.ts";
+import type { Invariant } from "./history.ts";
+import type { World } from "./world.ts";
 
 /** The balancer never loses or changes a line outside its managed block. */
 export function preservesOperatorLines(world: World): Invariant {

@@ -1,6 +1,6 @@
-import { minutes, seconds } from "../../../src/base/units.js";
-import type { HistoryProfile } from "./history.js";
-import { type ActionName, clusterSize, maxFaultDuration } from "./history-actions.js";
+import { minutes, seconds } from "../../../src/base/units.ts";
+import type { HistoryProfile } from "./history.ts";
+import { type ActionName, clusterSize, maxFaultDuration } from "./history-actions.ts";
 import {
   closesOnlyKnownConnections,
   commandsAreTruthful,
@@ -10,10 +10,10 @@ import {
   preservesOperatorLines,
   removesServersWithin,
   ridesOutPauses,
-} from "./history-invariants.js";
-import { PolicyChecker } from "./policy-checker.js";
-import { sampleBalancer } from "./samples.js";
-import type { WorldOptions } from "./world.js";
+} from "./history-invariants.ts";
+import { PolicyChecker } from "./policy-checker.ts";
+import { sampleBalancer } from "./samples.ts";
+import type { WorldOptions } from "./world.ts";
 
 /** The invariants that hold in every history. */
 const fileInvariants = [preservesOperatorLines, keepsFileValid];

@@ -1,6 +1,6 @@
-import type { Millis } from "../../../src/base/units.js";
-import { type ActionName, actions } from "./history-actions.js";
-import { World, type WorldOptions } from "./world.js";
+import type { Millis } from "../../../src/base/units.ts";
+import { type ActionName, actions } from "./history-actions.ts";
+import { World, type WorldOptions } from "./world.ts";
 
 /** A property of a world. Each method throws if the property is violated. */
 export interface Invariant {

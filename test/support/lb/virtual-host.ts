@@ -1,6 +1,6 @@
-import type { Instant, Millis } from "../../../src/base/units.js";
-import { RecordedLog } from "../recorded-log.js";
-import { flushPendingWork } from "../system/pending-io.js";
+import type { Instant, Millis } from "../../../src/base/units.ts";
+import { RecordedLog } from "../recorded-log.ts";
+import { flushPendingWork } from "../system/pending-io.ts";
 
 interface Timer {
   readonly at: Instant;

@@ -1,8 +1,8 @@
-import { createPrometheusExporter } from "../../../src/agent/metrics/prometheus/exporter.js";
-import type { MetricSource } from "../../../src/agent/metrics/prometheus/metric-family.js";
-import { EventHistory } from "../../../src/observe/event-history.js";
-import type { ClusterNode, SerfCluster } from "../cluster/serf-cluster.js";
-import { parseScrape } from "./scrape.js";
+import { createPrometheusExporter } from "../../../src/agent/metrics/prometheus/exporter.ts";
+import type { MetricSource } from "../../../src/agent/metrics/prometheus/metric-family.ts";
+import { EventHistory } from "../../../src/observe/event-history.ts";
+import type { ClusterNode, SerfCluster } from "../cluster/serf-cluster.ts";
+import { parseScrape } from "./scrape.ts";
 
 /**
  * A member in a virtual-time cluster with a Prometheus exporter. `overrides` replaces parts of its

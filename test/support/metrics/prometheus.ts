@@ -1,7 +1,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { ManagedProcess } from "../harness/managed-process.js";
-import { createTempDir, removeTempDir } from "../harness/temp-dir.js";
+import { ManagedProcess } from "../harness/managed-process.ts";
+import { createTempDir, removeTempDir } from "../harness/temp-dir.ts";
 
 export interface PrometheusOptions {
   /** `ip:port` to listen on. */

@@ -1,4 +1,4 @@
-import type { MetricsRecorder } from "../../../src/base/metrics-recorder.js";
+import type { MetricsRecorder } from "../../../src/base/metrics-recorder.ts";
 
 /** A `MetricsRecorder` that records every value for assertions. */
 export class RecordedMeter implements MetricsRecorder {

@@ -1,4 +1,4 @@
-import type { HandlerRun, HandlerStatus } from "../../../src/observe/handler-run.js";
+import type { HandlerRun, HandlerStatus } from "../../../src/observe/handler-run.ts";
 
 /** Returns the status of a handler whose only run has succeeded, unless `run` overrides that. */
 export function createHandlerStatus(run: Partial<HandlerRun> = {}): HandlerStatus {

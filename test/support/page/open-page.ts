@@ -1,5 +1,5 @@
 import type { Browser, BrowserContextOptions, Page } from "playwright-core";
-import { defaultWaitTimeout } from "../harness/waiting.js";
+import { defaultWaitTimeout } from "../harness/waiting.ts";
 
 /** Unexpected browser activity recorded for a page. */
 interface PageViolations {

@@ -1,7 +1,7 @@
 import type { Browser, BrowserContextOptions, Page } from "playwright-core";
 import { onTestFinished } from "vitest";
-import { openPage } from "./open-page.js";
-import type { ScriptedAgent } from "./scripted-agent.js";
+import { openPage } from "./open-page.ts";
+import type { ScriptedAgent } from "./scripted-agent.ts";
 
 /** Starts a mock agent and opens its page. Both are closed when the test finishes. */
 export async function openScriptedPage(

@@ -1,6 +1,6 @@
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
-import { MsgpackStreamReader, packMsgpackValues } from "../../../src/rpc/framing.js";
+import { MsgpackStreamReader, packMsgpackValues } from "../../../src/rpc/framing.ts";
 
 /**
  * A decoded value in a form that is easy to assert on: maps become objects and bytes become

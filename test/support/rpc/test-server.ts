@@ -1,10 +1,10 @@
 import { onTestFinished } from "vitest";
-import { createTrustMatcher } from "../../../src/agent/net/trust/trusted-networks.js";
-import type { StructuredLogger } from "../../../src/base/log.js";
-import type { RpcLimits } from "../../../src/rpc/host.js";
-import { RpcServer } from "../../../src/rpc/server.js";
-import { RawRpcClient } from "./raw-client.js";
-import { ScriptedApi } from "./scripted-api.js";
+import { createTrustMatcher } from "../../../src/agent/net/trust/trusted-networks.ts";
+import type { StructuredLogger } from "../../../src/base/log.ts";
+import type { RpcLimits } from "../../../src/rpc/host.ts";
+import { RpcServer } from "../../../src/rpc/server.ts";
+import { RawRpcClient } from "./raw-client.ts";
+import { ScriptedApi } from "./scripted-api.ts";
 
 /**
  * An RPC server backed by a {@link ScriptedApi} on an ephemeral port. It closes when the test ends.

@@ -1,4 +1,4 @@
-import { hasFullLoopbackRange } from "../harness/loopback.js";
+import { hasFullLoopbackRange } from "../harness/loopback.ts";
 
 /** Explains, once for the whole project, why loopback-skip.ts skips tests. */
 export async function setup(): Promise<void> {

@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { aroundEach, type TestContext } from "vitest";
-import { hasFullLoopbackRange, setLoopbackRangeHook } from "../harness/loopback.js";
+import { hasFullLoopbackRange, setLoopbackRangeHook } from "../harness/loopback.ts";
 
 // Where only 127.0.0.1 exists, a test is skipped at the moment that it asks for another address.
 if (!(await hasFullLoopbackRange())) {

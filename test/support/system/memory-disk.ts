@@ -1,6 +1,6 @@
-import type { SnapshotFileSystem } from "../../../src/agent/disk/snapshot-disk.js";
-import type { Bytes } from "../../../src/base/units.js";
-import type { OutputFile } from "../../../src/system/output/output-file.js";
+import type { SnapshotFileSystem } from "../../../src/agent/disk/snapshot-disk.ts";
+import type { Bytes } from "../../../src/base/units.ts";
+import type { OutputFile } from "../../../src/system/output/output-file.ts";
 
 /** Creates an error with a system error code. */
 function systemError(code: string): Error {

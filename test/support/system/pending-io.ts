@@ -1,6 +1,6 @@
 import fs from "node:fs/promises";
 import { setImmediate } from "node:timers/promises";
-import { replaceBuiltin } from "./replace-builtin.js";
+import { replaceBuiltin } from "./replace-builtin.ts";
 
 /** Node.js 26 does not list these operations among its active resources. */
 const wholeFileOperations = {

@@ -1,5 +1,5 @@
 import { spawnSync } from "node:child_process";
-import { findInPath } from "../../../src/system/paths.js";
+import { findInPath } from "../../../src/system/paths.ts";
 
 /**
  * Returns the path of an executable in PATH or the sbin directories, or undefined if it is not

@@ -1,6 +1,6 @@
 import { type AddressInfo, Server } from "node:net";
 import { onTestFinished, vi } from "vitest";
-import { bindUdp } from "../../../src/agent/net/sockets/sockets.js";
+import { bindUdp } from "../../../src/agent/net/sockets/sockets.ts";
 
 /**
  * Occupies the UDP port of each of the next `count` TCP listeners as soon as the kernel has assigned

@@ -1,12 +1,12 @@
-import { type Address, isSameAddress } from "../../../src/base/cluster/address.js";
-import type { MemberEventKind } from "../../../src/base/cluster/member.js";
-import type { Bytes, Instant, Millis } from "../../../src/base/units.js";
-import type { SerfEvent } from "../../../src/serf/events.js";
-import type { Serf } from "../../../src/serf/serf.js";
-import type { SnapshotState } from "../../../src/serf/snapshot/snapshot.js";
-import { isDeadOrLeft, type SwimMember } from "../../../src/swim/members/member.js";
-import type { LamportTime } from "../../../src/wire/serf-messages.js";
-import { decodeText } from "../../../src/wire/text.js";
+import { type Address, isSameAddress } from "../../../src/base/cluster/address.ts";
+import type { MemberEventKind } from "../../../src/base/cluster/member.ts";
+import type { Bytes, Instant, Millis } from "../../../src/base/units.ts";
+import type { SerfEvent } from "../../../src/serf/events.ts";
+import type { Serf } from "../../../src/serf/serf.ts";
+import type { SnapshotState } from "../../../src/serf/snapshot/snapshot.ts";
+import { isDeadOrLeft, type SwimMember } from "../../../src/swim/members/member.ts";
+import type { LamportTime } from "../../../src/wire/serf-messages.ts";
+import { decodeText } from "../../../src/wire/text.ts";
 
 /** The parts of a process that the invariant checks read. */
 export interface CheckedProcess {

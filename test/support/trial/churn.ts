@@ -1,10 +1,10 @@
-import { type Address, isSameAddress } from "../../../src/base/cluster/address.js";
-import { type Instant, type Millis, seconds } from "../../../src/base/units.js";
-import type { SerfOutput } from "../../../src/serf/events.js";
-import { Serf } from "../../../src/serf/serf.js";
-import { ClusterSimulator, type SimNodeConfig } from "../../../src/sim/engine/cluster-simulator.js";
-import type { SimProcess } from "../../../src/sim/engine/sim-process.js";
-import { encodeAckFor, encodeJoinPacket, encodeLeavePacket } from "./short-lived-member.js";
+import { type Address, isSameAddress } from "../../../src/base/cluster/address.ts";
+import { type Instant, type Millis, seconds } from "../../../src/base/units.ts";
+import type { SerfOutput } from "../../../src/serf/events.ts";
+import { Serf } from "../../../src/serf/serf.ts";
+import { ClusterSimulator, type SimNodeConfig } from "../../../src/sim/engine/cluster-simulator.ts";
+import type { SimProcess } from "../../../src/sim/engine/sim-process.ts";
+import { encodeAckFor, encodeJoinPacket, encodeLeavePacket } from "./short-lived-member.ts";
 
 /** A cluster of lasting members through which short-lived members pass at a constant rate. */
 export interface ChurnOptions {

@@ -1,8 +1,8 @@
-import type { SimNodeConfig } from "../../../src/sim/engine/cluster-simulator.js";
-import { noGossipExtensions } from "../../../src/swim/config.js";
-import type { TrialPlan } from "./plan.js";
-import type { Revival } from "./revival-log.js";
-import { runTrial, type TrialOutcome } from "./trial.js";
+import type { SimNodeConfig } from "../../../src/sim/engine/cluster-simulator.ts";
+import { noGossipExtensions } from "../../../src/swim/config.ts";
+import type { TrialPlan } from "./plan.ts";
+import type { Revival } from "./revival-log.ts";
+import { runTrial, type TrialOutcome } from "./trial.ts";
 
 /** Disables every extension of SWIM and Serf that has an option. */
 const withoutExtensions = {

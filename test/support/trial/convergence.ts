@@ -1,10 +1,10 @@
-import { type Address, formatAddress, isSameAddress } from "../../../src/base/cluster/address.js";
-import type { Member } from "../../../src/base/cluster/member.js";
-import type { SimNode } from "../../../src/sim/engine/cluster-simulator.js";
-import type { SimProcess } from "../../../src/sim/engine/sim-process.js";
-import { getEventKey } from "./checkers.js";
-import type { InvariantMonitor } from "./invariant-monitor.js";
-import type { SentEvent } from "./operator.js";
+import { type Address, formatAddress, isSameAddress } from "../../../src/base/cluster/address.ts";
+import type { Member } from "../../../src/base/cluster/member.ts";
+import type { SimNode } from "../../../src/sim/engine/cluster-simulator.ts";
+import type { SimProcess } from "../../../src/sim/engine/sim-process.ts";
+import { getEventKey } from "./checkers.ts";
+import type { InvariantMonitor } from "./invariant-monitor.ts";
+import type { SentEvent } from "./operator.ts";
 
 /** The actual cluster state, to which all views must converge. */
 interface ActualState {

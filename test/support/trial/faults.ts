@@ -1,7 +1,7 @@
-import type { Instant, Millis } from "../../../src/base/units.js";
-import type { LeaveKind } from "../../../src/serf/snapshot/snapshot-recorder.js";
-import type { NetworkFault } from "../../../src/sim/engine/network.js";
-import type { DiskStateAfterCrash } from "../../../src/sim/engine/virtual-disk.js";
+import type { Instant, Millis } from "../../../src/base/units.ts";
+import type { LeaveKind } from "../../../src/serf/snapshot/snapshot-recorder.ts";
+import type { NetworkFault } from "../../../src/sim/engine/network.ts";
+import type { DiskStateAfterCrash } from "../../../src/sim/engine/virtual-disk.ts";
 
 /** Whether and where a stopped process is restarted. */
 export type RestartMode = "never" | "same" | "elsewhere";

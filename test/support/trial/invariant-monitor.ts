@@ -1,12 +1,12 @@
-import { isSameAddress } from "../../../src/base/cluster/address.js";
-import type { Bytes, Instant, Millis } from "../../../src/base/units.js";
-import type { SerfEvent } from "../../../src/serf/events.js";
+import { isSameAddress } from "../../../src/base/cluster/address.ts";
+import type { Bytes, Instant, Millis } from "../../../src/base/units.ts";
+import type { SerfEvent } from "../../../src/serf/events.ts";
 import type {
   ClusterSimulator,
   SimulationObserver,
-} from "../../../src/sim/engine/cluster-simulator.js";
-import type { SimProcess } from "../../../src/sim/engine/sim-process.js";
-import type { TimingProfile } from "../../../src/swim/config.js";
+} from "../../../src/sim/engine/cluster-simulator.ts";
+import type { SimProcess } from "../../../src/sim/engine/sim-process.ts";
+import type { TimingProfile } from "../../../src/swim/config.ts";
 import {
   type ClusterTotals,
   checkBounds,
@@ -17,8 +17,8 @@ import {
   incarnationCheck,
   sequenceCheck,
   Violation,
-} from "./checkers.js";
-import type { RevivalLog } from "./revival-log.js";
+} from "./checkers.ts";
+import type { RevivalLog } from "./revival-log.ts";
 
 /**
  * Larger clusters are checked only on a sample of steps, because each check is linear in the

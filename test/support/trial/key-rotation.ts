@@ -1,11 +1,11 @@
-import { bytesEqual } from "../../../src/base/cluster/address.js";
-import { OperatorError } from "../../../src/base/errors.js";
-import { type Bytes, type Millis, seconds } from "../../../src/base/units.js";
-import type { KeyChangeOperation } from "../../../src/serf/queries/key-query-handler.js";
-import type { ClusterSimulator } from "../../../src/sim/engine/cluster-simulator.js";
-import type { SimProcess } from "../../../src/sim/engine/sim-process.js";
-import { Keyring } from "../../../src/wire/keyring.js";
-import type { Operator } from "./operator.js";
+import { bytesEqual } from "../../../src/base/cluster/address.ts";
+import { OperatorError } from "../../../src/base/errors.ts";
+import { type Bytes, type Millis, seconds } from "../../../src/base/units.ts";
+import type { KeyChangeOperation } from "../../../src/serf/queries/key-query-handler.ts";
+import type { ClusterSimulator } from "../../../src/sim/engine/cluster-simulator.ts";
+import type { SimProcess } from "../../../src/sim/engine/sim-process.ts";
+import { Keyring } from "../../../src/wire/keyring.ts";
+import type { Operator } from "./operator.ts";
 
 /** Delay before retrying a key operation that not all members have applied. */
 const retryInterval: Millis = seconds(5);

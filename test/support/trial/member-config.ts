@@ -1,5 +1,5 @@
-import type { SimNodeConfig } from "../../../src/sim/engine/cluster-simulator.js";
-import type { NodePlan } from "./plan.js";
+import type { SimNodeConfig } from "../../../src/sim/engine/cluster-simulator.ts";
+import type { NodePlan } from "./plan.ts";
 
 /**
  * Returns the protocol options that an agent derives from how it was started (see

@@ -1,15 +1,15 @@
-import type { RandomSource } from "../../../src/base/random.js";
-import { type Millis, minutes, seconds } from "../../../src/base/units.js";
-import { serfDefaults } from "../../../src/serf/config.js";
-import type { ClusterSimulator, SimNode } from "../../../src/sim/engine/cluster-simulator.js";
-import type { NetworkFault } from "../../../src/sim/engine/network.js";
-import type { SimProcess } from "../../../src/sim/engine/sim-process.js";
-import type { TimingProfile } from "../../../src/swim/config.js";
-import { Violation } from "./checkers.js";
-import type { Operation } from "./faults.js";
-import type { FaultTracker } from "./invariant-monitor.js";
-import type { Operator } from "./operator.js";
-import { pick } from "./plan.js";
+import type { RandomSource } from "../../../src/base/random.ts";
+import { type Millis, minutes, seconds } from "../../../src/base/units.ts";
+import { serfDefaults } from "../../../src/serf/config.ts";
+import type { ClusterSimulator, SimNode } from "../../../src/sim/engine/cluster-simulator.ts";
+import type { NetworkFault } from "../../../src/sim/engine/network.ts";
+import type { SimProcess } from "../../../src/sim/engine/sim-process.ts";
+import type { TimingProfile } from "../../../src/swim/config.ts";
+import { Violation } from "./checkers.ts";
+import type { Operation } from "./faults.ts";
+import type { FaultTracker } from "./invariant-monitor.ts";
+import type { Operator } from "./operator.ts";
+import { pick } from "./plan.ts";
 
 interface OperationRunnerDeps {
   readonly world: ClusterSimulator;

@@ -1,17 +1,17 @@
-import { OperatorError } from "../../../src/base/errors.js";
-import type { RandomSource } from "../../../src/base/random.js";
-import { type Bytes, type Instant, type Millis, seconds } from "../../../src/base/units.js";
-import type { KeyChangeOperation } from "../../../src/serf/queries/key-query-handler.js";
-import { createDefaultQueryParams } from "../../../src/serf/queries/query-manager.js";
-import type { LeaveKind } from "../../../src/serf/snapshot/snapshot-recorder.js";
-import type { ClusterSimulator, SimNode } from "../../../src/sim/engine/cluster-simulator.js";
-import type { SimProcess } from "../../../src/sim/engine/sim-process.js";
-import type { JoinResult } from "../../../src/swim/join.js";
-import type { LamportTime } from "../../../src/wire/serf-messages.js";
-import { encodeText } from "../../../src/wire/text.js";
-import { Violation } from "./checkers.js";
-import type { OperatorAction } from "./faults.js";
-import { pick } from "./plan.js";
+import { OperatorError } from "../../../src/base/errors.ts";
+import type { RandomSource } from "../../../src/base/random.ts";
+import { type Bytes, type Instant, type Millis, seconds } from "../../../src/base/units.ts";
+import type { KeyChangeOperation } from "../../../src/serf/queries/key-query-handler.ts";
+import { createDefaultQueryParams } from "../../../src/serf/queries/query-manager.ts";
+import type { LeaveKind } from "../../../src/serf/snapshot/snapshot-recorder.ts";
+import type { ClusterSimulator, SimNode } from "../../../src/sim/engine/cluster-simulator.ts";
+import type { SimProcess } from "../../../src/sim/engine/sim-process.ts";
+import type { JoinResult } from "../../../src/swim/join.ts";
+import type { LamportTime } from "../../../src/wire/serf-messages.ts";
+import { encodeText } from "../../../src/wire/text.ts";
+import { Violation } from "./checkers.ts";
+import type { OperatorAction } from "./faults.ts";
+import { pick } from "./plan.ts";
 
 /** Delay before retrying a failed join. */
 const retryInterval: Millis = seconds(5);

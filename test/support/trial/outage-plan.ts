@@ -1,8 +1,8 @@
-import { type RandomSource, randomIntBelow, SeededRandom } from "../../../src/base/random.js";
-import { type Millis, seconds } from "../../../src/base/units.js";
-import { serfDefaults } from "../../../src/serf/config.js";
-import { defaultNetworkConditions } from "../../../src/sim/engine/network.js";
-import type { Fault, TrialStep } from "./faults.js";
+import { type RandomSource, randomIntBelow, SeededRandom } from "../../../src/base/random.ts";
+import { type Millis, seconds } from "../../../src/base/units.ts";
+import { serfDefaults } from "../../../src/serf/config.ts";
+import { defaultNetworkConditions } from "../../../src/sim/engine/network.ts";
+import type { Fault, TrialStep } from "./faults.ts";
 import {
   drawFault,
   drawNode,
@@ -11,7 +11,7 @@ import {
   splitNodes,
   type TrialPlan,
   withOperations,
-} from "./plan.js";
+} from "./plan.ts";
 
 /** Time for the cluster to form before the first fault. */
 const warmUpTime: Millis = seconds(15);

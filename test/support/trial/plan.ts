@@ -1,8 +1,8 @@
-import { type RandomSource, randomIntBelow, SeededRandom } from "../../../src/base/random.js";
-import { hours, type Instant, type Millis, seconds } from "../../../src/base/units.js";
-import type { AffectedLinks, NetworkConditions } from "../../../src/sim/engine/network.js";
-import type { DiskStateAfterCrash } from "../../../src/sim/engine/virtual-disk.js";
-import type { Fault, Operation, TrialStep } from "./faults.js";
+import { type RandomSource, randomIntBelow, SeededRandom } from "../../../src/base/random.ts";
+import { hours, type Instant, type Millis, seconds } from "../../../src/base/units.ts";
+import type { AffectedLinks, NetworkConditions } from "../../../src/sim/engine/network.ts";
+import type { DiskStateAfterCrash } from "../../../src/sim/engine/virtual-disk.ts";
+import type { Fault, Operation, TrialStep } from "./faults.ts";
 
 /** Everything that determines a simulation run. Plans are saved as JSON fixtures. */
 export interface TrialPlan {

@@ -1,7 +1,7 @@
-import { runPlan } from "./comparison.js";
-import { describeFields, describeStep } from "./faults.js";
-import type { TrialPlan } from "./plan.js";
-import type { TrialOutcome } from "./trial.js";
+import { runPlan } from "./comparison.ts";
+import { describeFields, describeStep } from "./faults.ts";
+import type { TrialPlan } from "./plan.ts";
+import type { TrialOutcome } from "./trial.ts";
 
 /** Number of trailing trace lines shown with a failure. */
 const shownLines = 40;

@@ -1,7 +1,7 @@
-import { type Instant, type Millis, seconds } from "../../../src/base/units.js";
-import type { ClusterSimulator } from "../../../src/sim/engine/cluster-simulator.js";
-import type { SimProcess } from "../../../src/sim/engine/sim-process.js";
-import { isDeadOrLeft, type SwimMember } from "../../../src/swim/members/member.js";
+import { type Instant, type Millis, seconds } from "../../../src/base/units.ts";
+import type { ClusterSimulator } from "../../../src/sim/engine/cluster-simulator.ts";
+import type { SimProcess } from "../../../src/sim/engine/sim-process.ts";
+import { isDeadOrLeft, type SwimMember } from "../../../src/swim/members/member.ts";
 
 /** A member that had failed or left in one view, and became alive there although it was down. */
 export interface Revival {

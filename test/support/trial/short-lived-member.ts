@@ -1,10 +1,10 @@
-import type { Address } from "../../../src/base/cluster/address.js";
-import type { Bytes } from "../../../src/base/units.js";
-import { createVersionVector } from "../../../src/serf/membership-record.js";
-import { packCompound } from "../../../src/wire/compound.js";
-import { openPacket } from "../../../src/wire/envelope.js";
-import { decodePacket, encodePacketMessage } from "../../../src/wire/packet.js";
-import { encodeSerfMessage, encodeTags } from "../../../src/wire/serf-codec.js";
+import type { Address } from "../../../src/base/cluster/address.ts";
+import type { Bytes } from "../../../src/base/units.ts";
+import { createVersionVector } from "../../../src/serf/membership-record.ts";
+import { packCompound } from "../../../src/wire/compound.ts";
+import { openPacket } from "../../../src/wire/envelope.ts";
+import { decodePacket, encodePacketMessage } from "../../../src/wire/packet.ts";
+import { encodeSerfMessage, encodeTags } from "../../../src/wire/serf-codec.ts";
 
 /*
  * The packets of a scripted member that joins, acks pings and leaves. Such members cost almost

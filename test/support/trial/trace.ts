@@ -1,5 +1,5 @@
-import type { Bytes, Instant } from "../../../src/base/units.js";
-import type { TraceRecorder } from "../../../src/sim/engine/cluster-simulator.js";
+import type { Bytes, Instant } from "../../../src/base/units.ts";
+import type { TraceRecorder } from "../../../src/sim/engine/cluster-simulator.ts";
 
 const fnvPrime = 0x01000193;
 

@@ -1,20 +1,20 @@
-import { assert, getErrorMessage } from "../../../src/base/errors.js";
-import { SeededRandom } from "../../../src/base/random.js";
-import { type Instant, type Millis, seconds } from "../../../src/base/units.js";
+import { assert, getErrorMessage } from "../../../src/base/errors.ts";
+import { SeededRandom } from "../../../src/base/random.ts";
+import { type Instant, type Millis, seconds } from "../../../src/base/units.ts";
 import {
   ClusterSimulator,
   type NodeStartOptions,
   type SimNode,
-} from "../../../src/sim/engine/cluster-simulator.js";
-import type { SimProcess } from "../../../src/sim/engine/sim-process.js";
-import { timingProfiles } from "../../../src/swim/config.js";
-import { Violation } from "./checkers.js";
+} from "../../../src/sim/engine/cluster-simulator.ts";
+import type { SimProcess } from "../../../src/sim/engine/sim-process.ts";
+import { timingProfiles } from "../../../src/swim/config.ts";
+import { Violation } from "./checkers.ts";
 import {
   findComponents,
   findDisagreement,
   findUndeliveredEvent,
   findUndrainedQueue,
-} from "./convergence.js";
+} from "./convergence.ts";
 import {
   describeFields,
   describeStep,
@@ -22,15 +22,15 @@ import {
   nodeName,
   type RestartMode,
   type TrialStep,
-} from "./faults.js";
-import { InvariantMonitor } from "./invariant-monitor.js";
-import { KeyRotator } from "./key-rotation.js";
-import { getMemberConfig } from "./member-config.js";
-import { countAddedNames, OperationRunner } from "./operation-runner.js";
-import { Operator } from "./operator.js";
-import type { TrialPlan } from "./plan.js";
-import { type Revival, RevivalLog } from "./revival-log.js";
-import { Trace } from "./trace.js";
+} from "./faults.ts";
+import { InvariantMonitor } from "./invariant-monitor.ts";
+import { KeyRotator } from "./key-rotation.ts";
+import { getMemberConfig } from "./member-config.ts";
+import { countAddedNames, OperationRunner } from "./operation-runner.ts";
+import { Operator } from "./operator.ts";
+import type { TrialPlan } from "./plan.ts";
+import { type Revival, RevivalLog } from "./revival-log.ts";
+import { Trace } from "./trace.ts";
 
 /** The result of one simulation run. */
 export interface TrialOutcome {

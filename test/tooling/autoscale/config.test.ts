@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { parseConfig } from "../../../docker/autoscale/controller/config.js";
+import { parseConfig } from "../../../docker/autoscale/controller/config.ts";
 
 const example = new URL("../../../docker/autoscale/autoscale.json", import.meta.url);
 const web = {

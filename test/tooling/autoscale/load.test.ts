@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { parseBackendStats } from "../../../docker/autoscale/controller/haproxy-stats.js";
-import { LoadWindow } from "../../../docker/autoscale/controller/load-window.js";
+import { parseBackendStats } from "../../../docker/autoscale/controller/haproxy-stats.ts";
+import { LoadWindow } from "../../../docker/autoscale/controller/load-window.ts";
 
 const csv = `# pxname,svname,qcur,qmax,scur,smax,slim,stot,req_tot,type,
 service,FRONTEND,,,9,20,1900,300,280,0,

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import type { Metric } from "../../../docker/autoscale/controller/config.js";
-import { type PoolState, Scaler } from "../../../docker/autoscale/controller/scaler.js";
+import type { Metric } from "../../../docker/autoscale/controller/config.ts";
+import { type PoolState, Scaler } from "../../../docker/autoscale/controller/scaler.ts";
 
 const options = {
   thresholds: new Map([

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { isWithinBusinessHours } from "../../../docker/autoscale/controller/schedule.js";
+import { isWithinBusinessHours } from "../../../docker/autoscale/controller/schedule.ts";
 
 const size = { minimum: 1, maximum: 2 };
 const workdays = ["mon", "tue", "wed", "thu", "fri"] as const;

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import type { Container } from "../../../docker/autoscale/controller/docker.js";
-import { ServerTracker } from "../../../docker/autoscale/controller/server-tracker.js";
-import type { Member, MemberStatus } from "../../../src/lib/members.js";
+import type { Container } from "../../../docker/autoscale/controller/docker.ts";
+import { ServerTracker } from "../../../docker/autoscale/controller/server-tracker.ts";
+import type { Member, MemberStatus } from "../../../src/lib/members.ts";
 
 const container: Container = {
   id: "c1",

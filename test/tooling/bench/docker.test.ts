@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { renderResults } from "../../../bench/docker/results.js";
+import { renderResults } from "../../../bench/docker/results.ts";
 
 const labels = { stack: "lab", scenario: "HAProxy killed", measured: "outage" };
 

@@ -1,16 +1,16 @@
 import { describe, expect, test } from "vitest";
-import { parseChange } from "../../../bench/peers/member-watcher.js";
-import { parseTraffic } from "../../../bench/peers/metric-dump.js";
-import { parsePeersOptions } from "../../../bench/peers/options.js";
-import { parseMemory } from "../../../bench/peers/proc.js";
-import { BenchResults, compare } from "../../../bench/peers/results.js";
+import { parseChange } from "../../../bench/peers/member-watcher.ts";
+import { parseTraffic } from "../../../bench/peers/metric-dump.ts";
+import { parsePeersOptions } from "../../../bench/peers/options.ts";
+import { parseMemory } from "../../../bench/peers/proc.ts";
+import { BenchResults, compare } from "../../../bench/peers/results.ts";
 import {
   formatFailures,
   formatNumber,
   markdownTable,
   textTable,
-} from "../../../bench/peers/tables.js";
-import { median, ratio, summarize } from "../../../bench/statistics.js";
+} from "../../../bench/peers/tables.ts";
+import { median, ratio, summarize } from "../../../bench/statistics.ts";
 
 describe("statistics", () => {
   test.for([

@@ -2,10 +2,10 @@ import { execFileSync } from "node:child_process";
 import { chmodSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { watchFiles } from "../../../demo/agent-monitor.js";
-import { packageRoot } from "../../support/harness/agent-process.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { tempDir } from "../../support/temp-dir.js";
+import { watchFiles } from "../../../demo/agent-monitor.ts";
+import { packageRoot } from "../../support/harness/agent-process.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 test("prints each handler run once, with its input and then the lines that it changed", async () => {
   const cwd = tempDir({ "update.sh": "#!/bin/sh\ncut -f1 >servers\n" });

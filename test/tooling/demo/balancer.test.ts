@@ -2,9 +2,9 @@ import { once } from "node:events";
 import type { Server } from "node:http";
 import type { AddressInfo } from "node:net";
 import { afterEach, expect, test } from "vitest";
-import { type Backend, BuiltinBalancer } from "../../../demo/builtin.js";
-import { RequestTally, startLoad } from "../../../demo/load.js";
-import { createWebServer } from "../../../demo/web-server.js";
+import { type Backend, BuiltinBalancer } from "../../../demo/builtin.ts";
+import { RequestTally, startLoad } from "../../../demo/load.ts";
+import { createWebServer } from "../../../demo/web-server.ts";
 
 const ip = "127.0.0.1";
 const servers = new Set<Server>();

@@ -4,7 +4,7 @@ import {
   ConvergenceChecker,
   diffServers,
   getConvergenceTimeout,
-} from "../../../demo/expectation.js";
+} from "../../../demo/expectation.ts";
 
 const threeServers = new Map([
   ["web1", "127.0.0.11:1001"],

@@ -1,8 +1,8 @@
 import { PassThrough } from "node:stream";
 import type { ReadStream } from "node:tty";
 import { afterEach, expect, test, vi } from "vitest";
-import type { DemoStep } from "../../../demo/expectation.js";
-import { InteractiveSession } from "../../../demo/interactive.js";
+import type { DemoStep } from "../../../demo/expectation.ts";
+import { InteractiveSession } from "../../../demo/interactive.ts";
 
 const nodes = { running: ["web1", "web3"], stopped: ["web2"] };
 

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
-import { diffLines, parseHandlerError, parseMemberEvent } from "../../../demo/agent-monitor.js";
-import { parseBackendList } from "../../../demo/builtin.js";
-import { parseServersState } from "../../../demo/haproxy.js";
-import { parseUpstreamServers } from "../../../demo/nginx.js";
-import { parseOptions, selectModes } from "../../../demo/options.js";
+import { diffLines, parseHandlerError, parseMemberEvent } from "../../../demo/agent-monitor.ts";
+import { parseBackendList } from "../../../demo/builtin.ts";
+import { parseServersState } from "../../../demo/haproxy.ts";
+import { parseUpstreamServers } from "../../../demo/nginx.ts";
+import { parseOptions, selectModes } from "../../../demo/options.ts";
 
 const stamp = "    2026/11/21 10:37:00";
 

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { chooseProxy } from "../../../demo/proxy-choice.js";
+import { chooseProxy } from "../../../demo/proxy-choice.ts";
 
 const findAmong = (installed) => (program) => (installed.includes(program) ? program : undefined);
 

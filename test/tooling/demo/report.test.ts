@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { ConvergenceChecker, type ExpectedServers } from "../../../demo/expectation.js";
-import type { RequestOutcome } from "../../../demo/load.js";
-import { evaluateRun, findPhase, formatSummary, Phase } from "../../../demo/report.js";
+import { ConvergenceChecker, type ExpectedServers } from "../../../demo/expectation.ts";
+import type { RequestOutcome } from "../../../demo/load.ts";
+import { evaluateRun, findPhase, formatSummary, Phase } from "../../../demo/report.ts";
 
 const nodes: ExpectedServers = new Map([["web1", "127.0.0.11:1001"]]);
 

@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
-import { initialNodes, scriptedSteps } from "../../../demo/demo.js";
+import { initialNodes, scriptedSteps } from "../../../demo/demo.ts";
 import {
   applyChange,
   type ClusterChange,
   type ExpectedServers,
-} from "../../../demo/expectation.js";
+} from "../../../demo/expectation.ts";
 
 const variants = [
   {

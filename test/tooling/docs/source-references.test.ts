@@ -1,7 +1,7 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { readDocPage, root } from "../../support/docs/doc-pages.js";
+import { readDocPage, root } from "../../support/docs/doc-pages.ts";
 
 const pages = ["docs/architecture.md", "docs/development.md", "CONTRIBUTING.md"];
 

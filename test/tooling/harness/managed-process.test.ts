@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { expect, test } from "vitest";
-import { ManagedProcess } from "../../support/harness/managed-process.js";
+import { ManagedProcess } from "../../support/harness/managed-process.ts";
 
 test("stop kills a child that ignores SIGTERM, together with its process group", async () => {
   // The grandchild holds a connection open, so its close shows that the grandchild has died.

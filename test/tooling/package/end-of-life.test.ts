@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { getEndOfLifeWarning } from "../../../scripts/package/end-of-life.js";
+import { getEndOfLifeWarning } from "../../../scripts/package/end-of-life.ts";
 
 test.for([
   ["26.1.0", "2029-04-30T23:59Z", undefined],

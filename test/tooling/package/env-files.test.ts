@@ -2,8 +2,8 @@ import { execFileSync } from "node:child_process";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { packageRoot } from "../../support/harness/agent-process.js";
-import { tempDir } from "../../support/temp-dir.js";
+import { packageRoot } from "../../support/harness/agent-process.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 test("npm pack omits the files in which the Compose examples keep their keys", () => {
   const cwd = tempDir();

@@ -1,7 +1,7 @@
 import { execFileSync } from "node:child_process";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { root } from "../../support/docs/doc-pages.js";
+import { root } from "../../support/docs/doc-pages.ts";
 
 test.for([
   { release: "the first of its major version", version: "1.0.0", others: "v0.10.0", tag: "1" },

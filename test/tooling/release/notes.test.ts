@@ -2,7 +2,7 @@ import { type SpawnSyncReturns, spawnSync } from "node:child_process";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import manifest from "../../../package.json" with { type: "json" };
-import { readDocPage, root } from "../../support/docs/doc-pages.js";
+import { readDocPage, root } from "../../support/docs/doc-pages.ts";
 
 const sample = `# Changelog
 

@@ -1,8 +1,8 @@
 import { spawnSync } from "node:child_process";
 import { expect, test } from "vitest";
 import { parse } from "yaml";
-import { readDocPage } from "../../support/docs/doc-pages.js";
-import { tempDir } from "../../support/temp-dir.js";
+import { readDocPage } from "../../support/docs/doc-pages.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 const { jobs } = parse(readDocPage(".github/workflows/release.yml"));
 

@@ -1,16 +1,16 @@
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { freshIp } from "../../support/harness/loopback.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { HaproxyScenario } from "../haproxy/scenario.js";
-import { makeServer, NginxDriverHarness } from "../nginx/driver-harness.js";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { HaproxyScenario } from "../haproxy/scenario.ts";
+import { makeServer, NginxDriverHarness } from "../nginx/driver-harness.ts";
 
 // HAProxy 3.3.0 keeps its signals blocked after a failed reload. These tests run any version of a
 // proxy, and only falsify its master's signal mask.
 
 const blockingPids = vi.hoisted(() => new Set<number>());
 
-vi.mock("../../../src/system/processes/processes.js", async (original) => {
-  const actual = await original<typeof import("../../../src/system/processes/processes.js")>();
+vi.mock("../../../src/system/processes/processes.ts", async (original) => {
+  const actual = await original<typeof import("../../../src/system/processes/processes.ts")>();
   const readProcStatusBitmask: typeof actual.readProcStatusBitmask = (pid, field) =>
     field === "SigBlk" && blockingPids.has(pid) ? -1n : actual.readProcStatusBitmask(pid, field);
   return { ...actual, readProcStatusBitmask };

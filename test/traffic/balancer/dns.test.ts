@@ -1,15 +1,15 @@
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { describe, expect, test } from "vitest";
-import { runCli } from "../../support/agent/agents.js";
-import { encodeQuery } from "../../support/dns/query-helpers.js";
-import { freshNet } from "../../support/harness/loopback.js";
-import { timeUntil } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { startLoad } from "../harness/start-load.js";
-import { ClusterAgent } from "../support/cluster-agent.js";
-import { printMeasurement } from "../support/print-measurement.js";
-import { Testbed } from "../support/testbed.js";
+import { runCli } from "../../support/agent/agents.ts";
+import { encodeQuery } from "../../support/dns/query-helpers.ts";
+import { freshNet } from "../../support/harness/loopback.ts";
+import { timeUntil } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { startLoad } from "../harness/start-load.ts";
+import { ClusterAgent } from "../support/cluster-agent.ts";
+import { printMeasurement } from "../support/print-measurement.ts";
+import { Testbed } from "../support/testbed.ts";
 
 /** With `drainsFirst`, members stop only after HAProxy, which polls DNS every second, has removed them. */
 const discoveryCases = [

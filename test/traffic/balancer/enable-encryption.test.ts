@@ -2,14 +2,14 @@ import { randomBytes } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { probeNetworkPath } from "../../../src/agent/net/diagnosis/reachability-probe.js";
-import { Keyring } from "../../../src/wire/keyring.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { tempDir } from "../../support/temp-dir.js";
-import { startLoad } from "../harness/start-load.js";
-import type { ClusterAgent } from "../support/cluster-agent.js";
-import { Testbed } from "../support/testbed.js";
+import { probeNetworkPath } from "../../../src/agent/net/diagnosis/reachability-probe.ts";
+import { Keyring } from "../../../src/wire/keyring.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { startLoad } from "../harness/start-load.ts";
+import type { ClusterAgent } from "../support/cluster-agent.ts";
+import { Testbed } from "../support/testbed.ts";
 
 const stages = [
   { encrypt_verify_incoming: false, encrypt_verify_outgoing: false },

@@ -1,11 +1,11 @@
 import { writeFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
-import { freshIp } from "../../support/harness/loopback.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { HaproxyScenario } from "../haproxy/scenario.js";
-import { LoadGate } from "../harness/load-gate.js";
-import { makeServer, NginxDriverHarness, nginxWithGeneration } from "../nginx/driver-harness.js";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { HaproxyScenario } from "../haproxy/scenario.ts";
+import { LoadGate } from "../harness/load-gate.ts";
+import { makeServer, NginxDriverHarness, nginxWithGeneration } from "../nginx/driver-harness.ts";
 
 test.skipIf(missingPrograms("haproxy").length > 0).for([true, false])(
   "does not trust HAProxy's outgoing worker while a reload is loading (master socket: %s)",

@@ -1,18 +1,18 @@
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { agentCommands } from "../../support/harness/agent-process.js";
-import { freshNet } from "../../support/harness/loopback.js";
-import { ManagedProcess } from "../../support/harness/managed-process.js";
-import { eventually, timeUntil } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { startLoad } from "../harness/start-load.js";
-import { ClusterAgent } from "../support/cluster-agent.js";
-import { configWithoutAborts, Haproxy, waitForServers } from "../support/haproxy.js";
-import type { LoadGenerator } from "../support/load-client.js";
-import { formatLoadReport } from "../support/load-recorder.js";
-import { lbConfig } from "../support/testbed.js";
-import { WebProcess } from "../support/web-process.js";
+import { agentCommands } from "../../support/harness/agent-process.ts";
+import { freshNet } from "../../support/harness/loopback.ts";
+import { ManagedProcess } from "../../support/harness/managed-process.ts";
+import { eventually, timeUntil } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { startLoad } from "../harness/start-load.ts";
+import { ClusterAgent } from "../support/cluster-agent.ts";
+import { configWithoutAborts, Haproxy, waitForServers } from "../support/haproxy.ts";
+import type { LoadGenerator } from "../support/load-client.ts";
+import { formatLoadReport } from "../support/load-recorder.ts";
+import { lbConfig } from "../support/testbed.ts";
+import { WebProcess } from "../support/web-process.ts";
 
 const missing = missingPrograms("haproxy", "serf");
 

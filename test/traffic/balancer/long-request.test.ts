@@ -1,10 +1,10 @@
 // An application that finishes its requests after SIGTERM does so behind every kind of balancer.
 import { describe, expect, onTestFinished, test } from "vitest";
-import { runCli } from "../../support/agent/agents.js";
-import { AgentProcess, gossipdBin } from "../../support/harness/agent-process.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { RecipeSite } from "../handlers/recipe-site.js";
-import type { RecipeName } from "../support/recipe.js";
+import { runCli } from "../../support/agent/agents.ts";
+import { AgentProcess, gossipdBin } from "../../support/harness/agent-process.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { RecipeSite } from "../handlers/recipe-site.ts";
+import type { RecipeName } from "../support/recipe.ts";
 
 /** Ends each response to `/long` six seconds after SIGTERM, when the member has already left. */
 const application = `const responses = [];

@@ -3,12 +3,12 @@
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { beforeAll, describe, expect, test } from "vitest";
-import { gossipdBin } from "../../support/harness/agent-process.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { RecipeSite } from "../handlers/recipe-site.js";
-import { startLoad } from "../harness/start-load.js";
-import { buildPreviousRelease, previousRelease } from "../support/releases.js";
+import { gossipdBin } from "../../support/harness/agent-process.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { RecipeSite } from "../handlers/recipe-site.ts";
+import { startLoad } from "../harness/start-load.ts";
+import { buildPreviousRelease, previousRelease } from "../support/releases.ts";
 
 let previousBin: string;
 

@@ -1,15 +1,15 @@
 import { chmodSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { agentCommands } from "../../support/harness/agent-process.js";
-import { freshNet } from "../../support/harness/loopback.js";
-import { ManagedProcess } from "../../support/harness/managed-process.js";
-import { timeUntil } from "../../support/harness/waiting.js";
-import { findProgram, missingPrograms } from "../../support/system/programs.js";
-import { ClusterAgent } from "../support/cluster-agent.js";
-import { Haproxy, waitForServers } from "../support/haproxy.js";
-import { lbConfig } from "../support/testbed.js";
-import { WebProcess } from "../support/web-process.js";
+import { agentCommands } from "../../support/harness/agent-process.ts";
+import { freshNet } from "../../support/harness/loopback.ts";
+import { ManagedProcess } from "../../support/harness/managed-process.ts";
+import { timeUntil } from "../../support/harness/waiting.ts";
+import { findProgram, missingPrograms } from "../../support/system/programs.ts";
+import { ClusterAgent } from "../support/cluster-agent.ts";
+import { Haproxy, waitForServers } from "../support/haproxy.ts";
+import { lbConfig } from "../support/testbed.ts";
+import { WebProcess } from "../support/web-process.ts";
 
 /**
  * A proxy and its agent. The balancer uses reload mode, because the test checks that reloads are

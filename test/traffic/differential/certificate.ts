@@ -2,7 +2,7 @@ import { execFileSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll } from "vitest";
-import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.ts";
 
 /** A self-signed certificate that serves as the CA, the server's and the client's certificate. */
 export interface Certificate {

@@ -2,7 +2,7 @@ import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { connect } from "node:net";
 import { text } from "node:stream/consumers";
-import { withDeadline } from "../../support/harness/waiting.js";
+import { withDeadline } from "../../support/harness/waiting.ts";
 
 export const frontendPort = 8000;
 

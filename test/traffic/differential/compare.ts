@@ -1,10 +1,10 @@
 import { expect } from "vitest";
-import { freshNet } from "../../support/harness/loopback.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { InProcessBalancer } from "../harness/in-process-balancer.js";
-import type { Certificate } from "./certificate.js";
-import { type Reply, sendRequest } from "./clients.js";
-import { Origins, originPort } from "./origins.js";
+import { freshNet } from "../../support/harness/loopback.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { InProcessBalancer } from "../harness/in-process-balancer.ts";
+import type { Certificate } from "./certificate.ts";
+import { type Reply, sendRequest } from "./clients.ts";
+import { Origins, originPort } from "./origins.ts";
 
 export interface Server {
   readonly name: string;

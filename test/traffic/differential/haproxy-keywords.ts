@@ -1,7 +1,7 @@
 import { spawnSync } from "node:child_process";
-import { type Certificate, certificateName } from "./certificate.js";
-import type { Server } from "./compare.js";
-import { agentCheckPort, originPort } from "./origins.js";
+import { type Certificate, certificateName } from "./certificate.ts";
+import type { Server } from "./compare.ts";
+import { agentCheckPort, originPort } from "./origins.ts";
 
 export interface KeywordContext {
   readonly certificate: Certificate;

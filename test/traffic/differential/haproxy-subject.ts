@@ -1,11 +1,11 @@
 import { join } from "node:path";
-import type { Certificate } from "./certificate.js";
-import { frontendPort } from "./clients.js";
-import type { Distribution, Proxy, Server, Subject } from "./compare.js";
-import { keywordGroups } from "./haproxy-keywords.js";
-import { originPort, patientProbe } from "./origins.js";
-import { type Combination, keysOf } from "./pairwise.js";
-import { type ProxyLaunch, ProxyProcess } from "./proxy-process.js";
+import type { Certificate } from "./certificate.ts";
+import { frontendPort } from "./clients.ts";
+import type { Distribution, Proxy, Server, Subject } from "./compare.ts";
+import { keywordGroups } from "./haproxy-keywords.ts";
+import { originPort, patientProbe } from "./origins.ts";
+import { type Combination, keysOf } from "./pairwise.ts";
+import { type ProxyLaunch, ProxyProcess } from "./proxy-process.ts";
 
 const statsPort = 8404;
 

@@ -1,10 +1,10 @@
 import { describe, expect, it } from "vitest";
-import { missingPrograms } from "../../support/system/programs.js";
-import { createCertificate } from "./certificate.js";
-import { compareWithHandWritten } from "./compare.js";
-import { keywordGroups, listServerKeywords, untestedKeywords } from "./haproxy-keywords.js";
-import { createHaproxySubject, haproxyDimensions, isValidHaproxyCase } from "./haproxy-subject.js";
-import { selectCombinations } from "./sample.js";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { createCertificate } from "./certificate.ts";
+import { compareWithHandWritten } from "./compare.ts";
+import { keywordGroups, listServerKeywords, untestedKeywords } from "./haproxy-keywords.ts";
+import { createHaproxySubject, haproxyDimensions, isValidHaproxyCase } from "./haproxy-subject.ts";
+import { selectCombinations } from "./sample.ts";
 
 const isMissing = missingPrograms("haproxy", "openssl").length > 0;
 

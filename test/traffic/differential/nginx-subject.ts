@@ -1,10 +1,10 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { frontendPort } from "./clients.js";
-import type { Distribution, Proxy, Server, Subject } from "./compare.js";
-import { originPort, patientProbe } from "./origins.js";
-import { type Combination, keysOf } from "./pairwise.js";
-import { type ProxyLaunch, ProxyProcess } from "./proxy-process.js";
+import { frontendPort } from "./clients.ts";
+import type { Distribution, Proxy, Server, Subject } from "./compare.ts";
+import { originPort, patientProbe } from "./origins.ts";
+import { type Combination, keysOf } from "./pairwise.ts";
+import { type ProxyLaunch, ProxyProcess } from "./proxy-process.ts";
 
 const methods = {
   "round robin": "even",

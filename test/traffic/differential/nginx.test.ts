@@ -1,9 +1,9 @@
 import { describe, it } from "vitest";
-import { missingPrograms } from "../../support/system/programs.js";
-import { createCertificate } from "./certificate.js";
-import { compareWithHandWritten } from "./compare.js";
-import { createNginxSubject, isValidNginxCase, nginxDimensions } from "./nginx-subject.js";
-import { selectCombinations } from "./sample.js";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { createCertificate } from "./certificate.ts";
+import { compareWithHandWritten } from "./compare.ts";
+import { createNginxSubject, isValidNginxCase, nginxDimensions } from "./nginx-subject.ts";
+import { selectCombinations } from "./sample.ts";
 
 const isMissing = missingPrograms("nginx", "openssl").length > 0;
 

@@ -4,7 +4,7 @@ import { createServer as createHttp2Server } from "node:http2";
 import { createServer, type Socket } from "node:net";
 import { createSecureContext, type SecureContext, TLSSocket } from "node:tls";
 import { onTestFinished } from "vitest";
-import type { Certificate } from "./certificate.js";
+import type { Certificate } from "./certificate.ts";
 
 export const originPort = 8080;
 

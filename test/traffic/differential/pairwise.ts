@@ -1,4 +1,4 @@
-import { SeededRandom, shuffle } from "../../../src/base/random.js";
+import { SeededRandom, shuffle } from "../../../src/base/random.ts";
 
 export type Dimensions = Readonly<Record<string, readonly string[]>>;
 

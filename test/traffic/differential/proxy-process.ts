@@ -1,9 +1,9 @@
 import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { onTestFinished } from "vitest";
-import { ManagedProcess } from "../../support/harness/managed-process.js";
-import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
-import { eventually } from "../../support/harness/waiting.js";
+import { ManagedProcess } from "../../support/harness/managed-process.ts";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.ts";
+import { eventually } from "../../support/harness/waiting.ts";
 
 export interface ProxyLaunch {
   /** The contents of the files, by path relative to the working directory. */

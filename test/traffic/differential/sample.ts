@@ -1,5 +1,5 @@
-import { isFullRun } from "../support/size.js";
-import { type Combination, type Dimensions, generatePairwise } from "./pairwise.js";
+import { isFullRun } from "../support/size.ts";
+import { type Combination, type Dimensions, generatePairwise } from "./pairwise.ts";
 
 /**
  * Returns the titled combinations to test: the first `sampleSize`, or all of them in a full run.

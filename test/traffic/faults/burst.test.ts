@@ -1,13 +1,13 @@
 import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { defaultWaitTimeout, timeUntil } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { startLoad } from "../harness/start-load.js";
-import { formatLoadReport } from "../support/load-recorder.js";
-import { printMeasurement } from "../support/print-measurement.js";
-import { isFullRun, quickOrFull } from "../support/size.js";
-import { Testbed } from "../support/testbed.js";
-import { WebFleet } from "../support/web-fleet.js";
+import { defaultWaitTimeout, timeUntil } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { startLoad } from "../harness/start-load.ts";
+import { formatLoadReport } from "../support/load-recorder.ts";
+import { printMeasurement } from "../support/print-measurement.ts";
+import { isFullRun, quickOrFull } from "../support/size.ts";
+import { Testbed } from "../support/testbed.ts";
+import { WebFleet } from "../support/web-fleet.ts";
 
 const burstSize = quickOrFull(15, 50);
 const flappingCount = quickOrFull(3, 10);

@@ -1,12 +1,12 @@
 import { describe, expect, onTestFinished, test } from "vitest";
-import { timeUntil } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { startLoad } from "../harness/start-load.js";
-import { type CrashResult, runCrashScenario } from "../support/crash.js";
-import { configWithoutAborts } from "../support/haproxy.js";
-import { formatLoadReport, type LoadReport } from "../support/load-recorder.js";
-import { printMeasurement } from "../support/print-measurement.js";
-import { Testbed } from "../support/testbed.js";
+import { timeUntil } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { startLoad } from "../harness/start-load.ts";
+import { type CrashResult, runCrashScenario } from "../support/crash.ts";
+import { configWithoutAborts } from "../support/haproxy.ts";
+import { formatLoadReport, type LoadReport } from "../support/load-recorder.ts";
+import { printMeasurement } from "../support/print-measurement.ts";
+import { Testbed } from "../support/testbed.ts";
 
 const missing = missingPrograms("haproxy");
 

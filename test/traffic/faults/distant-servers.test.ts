@@ -1,12 +1,12 @@
 import { existsSync } from "node:fs";
 import { expect, onTestFinished, test } from "vitest";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingNamespaces, missingPrograms } from "../../support/system/programs.js";
-import { startLoad } from "../harness/start-load.js";
-import { delayPackets } from "../support/delay-packets.js";
-import { formatLoadReport } from "../support/load-recorder.js";
-import { Network } from "../support/network.js";
-import { Testbed } from "../support/testbed.js";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingNamespaces, missingPrograms } from "../../support/system/programs.ts";
+import { startLoad } from "../harness/start-load.ts";
+import { delayPackets } from "../support/delay-packets.ts";
+import { formatLoadReport } from "../support/load-recorder.ts";
+import { Network } from "../support/network.ts";
+import { Testbed } from "../support/testbed.ts";
 
 const shouldSkip =
   missingPrograms("haproxy", "socat").length > 0 ||

@@ -1,11 +1,11 @@
 import { expect } from "vitest";
-import type { AgentEvent } from "../../../src/observe/agent-event.js";
-import type { EventHistoryEntry } from "../../../src/observe/event-history.js";
-import { agentTest } from "../../support/agent/agent-fixture.js";
-import type { Agent } from "../../support/agent/agents.js";
-import { eventually, pause } from "../../support/harness/waiting.js";
-import { httpUrl, openEventStream, startHttpAgent } from "../../support/http/http-client.js";
-import { formatGetRequest, RawHttpClient } from "../../support/http/raw-client.js";
+import type { AgentEvent } from "../../../src/observe/agent-event.ts";
+import type { EventHistoryEntry } from "../../../src/observe/event-history.ts";
+import { agentTest } from "../../support/agent/agent-fixture.ts";
+import type { Agent } from "../../support/agent/agents.ts";
+import { eventually, pause } from "../../support/harness/waiting.ts";
+import { httpUrl, openEventStream, startHttpAgent } from "../../support/http/http-client.ts";
+import { formatGetRequest, RawHttpClient } from "../../support/http/raw-client.ts";
 
 const streamTarget = 500;
 

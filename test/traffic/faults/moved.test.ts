@@ -1,11 +1,11 @@
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { timeUntil } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { startLoad } from "../harness/start-load.js";
-import { configWithoutAborts } from "../support/haproxy.js";
-import { formatLoadReport, type LoadReport } from "../support/load-recorder.js";
-import { printMeasurement } from "../support/print-measurement.js";
-import { Testbed, type WebNode } from "../support/testbed.js";
+import { timeUntil } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { startLoad } from "../harness/start-load.ts";
+import { configWithoutAborts } from "../support/haproxy.ts";
+import { formatLoadReport, type LoadReport } from "../support/load-recorder.ts";
+import { printMeasurement } from "../support/print-measurement.ts";
+import { Testbed, type WebNode } from "../support/testbed.ts";
 
 describe.skipIf(missingPrograms("haproxy").length > 0)(
   "a member that returns at a new address",

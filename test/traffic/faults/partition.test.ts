@@ -1,14 +1,14 @@
 import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
-import { defaultWaitTimeout, pause, timeUntil } from "../../support/harness/waiting.js";
-import { missingNamespaces, missingPrograms } from "../../support/system/programs.js";
-import { startLoad } from "../harness/start-load.js";
-import type { LoadGenerator } from "../support/load-client.js";
-import { formatLoadReport } from "../support/load-recorder.js";
-import { Network } from "../support/network.js";
-import { printMeasurement } from "../support/print-measurement.js";
-import { quickOrFull } from "../support/size.js";
-import { Testbed } from "../support/testbed.js";
+import { defaultWaitTimeout, pause, timeUntil } from "../../support/harness/waiting.ts";
+import { missingNamespaces, missingPrograms } from "../../support/system/programs.ts";
+import { startLoad } from "../harness/start-load.ts";
+import type { LoadGenerator } from "../support/load-client.ts";
+import { formatLoadReport } from "../support/load-recorder.ts";
+import { Network } from "../support/network.ts";
+import { printMeasurement } from "../support/print-measurement.ts";
+import { quickOrFull } from "../support/size.ts";
+import { Testbed } from "../support/testbed.ts";
 
 const nodeCount = quickOrFull(4, 6);
 

@@ -1,15 +1,15 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { randomIntBelow, SeededRandom } from "../../../src/base/random.js";
-import { defaultWaitTimeout, timeUntil } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { startLoad } from "../harness/start-load.js";
-import { ConfigWatcher } from "../support/config-watch.js";
-import { readFileAndRuntime } from "../support/file-state.js";
-import { formatLoadReport } from "../support/load-recorder.js";
-import { printMeasurement } from "../support/print-measurement.js";
-import { type NodeAction, planActions } from "../support/random-plan.js";
-import { quickOrFull } from "../support/size.js";
-import { Testbed, webPort } from "../support/testbed.js";
+import { randomIntBelow, SeededRandom } from "../../../src/base/random.ts";
+import { defaultWaitTimeout, timeUntil } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { startLoad } from "../harness/start-load.ts";
+import { ConfigWatcher } from "../support/config-watch.ts";
+import { readFileAndRuntime } from "../support/file-state.ts";
+import { formatLoadReport } from "../support/load-recorder.ts";
+import { printMeasurement } from "../support/print-measurement.ts";
+import { type NodeAction, planActions } from "../support/random-plan.ts";
+import { quickOrFull } from "../support/size.ts";
+import { Testbed, webPort } from "../support/testbed.ts";
 
 const seed = Number(process.env.SEED ?? 1);
 const count = quickOrFull(30, 500);

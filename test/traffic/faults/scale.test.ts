@@ -1,13 +1,13 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { defaultWaitTimeout, timeUntil } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { startLoad } from "../harness/start-load.js";
-import { readFileAndRuntime } from "../support/file-state.js";
-import { browserClients } from "../support/load-client.js";
-import { formatLoadReport } from "../support/load-recorder.js";
-import { printMeasurement } from "../support/print-measurement.js";
-import { quickOrFull } from "../support/size.js";
-import { Testbed } from "../support/testbed.js";
+import { defaultWaitTimeout, timeUntil } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { startLoad } from "../harness/start-load.ts";
+import { readFileAndRuntime } from "../support/file-state.ts";
+import { browserClients } from "../support/load-client.ts";
+import { formatLoadReport } from "../support/load-recorder.ts";
+import { printMeasurement } from "../support/print-measurement.ts";
+import { quickOrFull } from "../support/size.ts";
+import { Testbed } from "../support/testbed.ts";
 
 /** Each round scales up to ten web nodes and back down to two. */
 const rounds = quickOrFull(2, 20);

@@ -1,15 +1,15 @@
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFailed, onTestFinished, test } from "vitest";
-import { fetchCliMembers, runCli } from "../../support/agent/agents.js";
-import { AgentProcess, gossipdBin } from "../../support/harness/agent-process.js";
-import { freshNet } from "../../support/harness/loopback.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { tempDir } from "../../support/temp-dir.js";
-import { startLoad } from "../harness/start-load.js";
-import { printMeasurement } from "../support/print-measurement.js";
-import { Recipe } from "../support/recipe.js";
+import { fetchCliMembers, runCli } from "../../support/agent/agents.ts";
+import { AgentProcess, gossipdBin } from "../../support/harness/agent-process.ts";
+import { freshNet } from "../../support/harness/loopback.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { startLoad } from "../harness/start-load.ts";
+import { printMeasurement } from "../support/print-measurement.ts";
+import { Recipe } from "../support/recipe.ts";
 
 /**
  * Each request occupies a worker for 2.5 s while the file `slow` exists, and waits for as long as the

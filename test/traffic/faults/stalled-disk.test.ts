@@ -1,17 +1,17 @@
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { runCli } from "../../support/agent/agents.js";
-import { AgentProcess, gossipdBin } from "../../support/harness/agent-process.js";
-import { freshIp } from "../../support/harness/loopback.js";
-import { ManagedProcess } from "../../support/harness/managed-process.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { tempDir } from "../../support/temp-dir.js";
-import { canMount, mountImage } from "../harness/mounts.js";
-import { startLoad } from "../harness/start-load.js";
-import { formatLoadReport } from "../support/load-recorder.js";
-import { WebProcess } from "../support/web-process.js";
+import { runCli } from "../../support/agent/agents.ts";
+import { AgentProcess, gossipdBin } from "../../support/harness/agent-process.ts";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { ManagedProcess } from "../../support/harness/managed-process.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { canMount, mountImage } from "../harness/mounts.ts";
+import { startLoad } from "../harness/start-load.ts";
+import { formatLoadReport } from "../support/load-recorder.ts";
+import { WebProcess } from "../support/web-process.ts";
 
 const read = (path) => (existsSync(path) ? readFileSync(path, "utf8") : "");
 

@@ -2,10 +2,10 @@ import { spawnSync } from "node:child_process";
 import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect } from "vitest";
-import { agentTest, waitForOutput } from "../../support/agent/agent-fixture.js";
-import type { Agent } from "../../support/agent/agents.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { canMount, mountTmpfs, remount } from "../harness/mounts.js";
+import { agentTest, waitForOutput } from "../../support/agent/agent-fixture.ts";
+import type { Agent } from "../../support/agent/agents.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { canMount, mountTmpfs, remount } from "../harness/mounts.ts";
 
 const test = agentTest.skipIf(!canMount());
 

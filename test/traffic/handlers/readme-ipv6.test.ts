@@ -1,13 +1,13 @@
 import { expect, onTestFailed, onTestFinished, test } from "vitest";
-import { runCli } from "../../support/agent/agents.js";
-import { agentCommands } from "../../support/harness/agent-process.js";
-import { ManagedProcess } from "../../support/harness/managed-process.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { Network } from "../support/network.js";
-import { printMeasurement } from "../support/print-measurement.js";
-import { Recipe } from "../support/recipe.js";
-import { getApplicationCommand } from "../support/slow-starting-server.js";
-import { expectLosslessDeploys } from "./recipe-site.js";
+import { runCli } from "../../support/agent/agents.ts";
+import { agentCommands } from "../../support/harness/agent-process.ts";
+import { ManagedProcess } from "../../support/harness/managed-process.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { Network } from "../support/network.ts";
+import { printMeasurement } from "../support/print-measurement.ts";
+import { Recipe } from "../support/recipe.ts";
+import { getApplicationCommand } from "../support/slow-starting-server.ts";
+import { expectLosslessDeploys } from "./recipe-site.ts";
 
 const shouldSkip = missingPrograms("haproxy", "ip", "socat").length > 0 || process.getuid?.() !== 0;
 

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { startLoad } from "../harness/start-load.js";
-import { expectLosslessDeploys, RecipeSite } from "./recipe-site.js";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { startLoad } from "../harness/start-load.ts";
+import { expectLosslessDeploys, RecipeSite } from "./recipe-site.ts";
 
 describe.skipIf(missingPrograms("haproxy", "socat").length > 0)("the README's recipe", () => {
   test("loses no request of a browser while its only server is replaced twice", async () => {

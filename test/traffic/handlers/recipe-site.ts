@@ -3,15 +3,15 @@ import { createServer, type Server } from "node:http";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, onTestFailed, onTestFinished } from "vitest";
-import { runCli } from "../../support/agent/agents.js";
-import { AgentProcess, gossipdBin } from "../../support/harness/agent-process.js";
-import { freshNet } from "../../support/harness/loopback.js";
-import { startLoad } from "../harness/start-load.js";
-import { browserClients } from "../support/load-client.js";
-import { formatLoadReport } from "../support/load-recorder.js";
-import { printMeasurement } from "../support/print-measurement.js";
-import { Recipe, type RecipeName } from "../support/recipe.js";
-import { SlowStartingServer } from "../support/slow-starting-server.js";
+import { runCli } from "../../support/agent/agents.ts";
+import { AgentProcess, gossipdBin } from "../../support/harness/agent-process.ts";
+import { freshNet } from "../../support/harness/loopback.ts";
+import { startLoad } from "../harness/start-load.ts";
+import { browserClients } from "../support/load-client.ts";
+import { formatLoadReport } from "../support/load-recorder.ts";
+import { printMeasurement } from "../support/print-measurement.ts";
+import { Recipe, type RecipeName } from "../support/recipe.ts";
+import { SlowStartingServer } from "../support/slow-starting-server.ts";
 
 /** A recipe's proxy and agent on the first address of a subnet. */
 export class RecipeSite {

@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
-import { gossipdBin } from "../../support/harness/agent-process.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { startLoad } from "../harness/start-load.js";
-import { recipeNames } from "../support/recipe.js";
-import { expectLosslessDeploys, RecipeSite } from "./recipe-site.js";
+import { gossipdBin } from "../../support/harness/agent-process.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { startLoad } from "../harness/start-load.ts";
+import { recipeNames } from "../support/recipe.ts";
+import { expectLosslessDeploys, RecipeSite } from "./recipe-site.ts";
 
 describe.skipIf(missingPrograms("haproxy", "nginx", "socat").length > 0)("the recipes", () => {
   // readme.gate.test.ts deploys with the README's recipe.

@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
-import { missingPrograms } from "../../support/system/programs.js";
-import type { HaproxyLayout } from "../support/haproxy.js";
-import { HaproxyDriverHarness, makeDesiredState } from "./driver-harness.js";
-import { toTestMember } from "./helpers.js";
-import { HaproxyScenario } from "./scenario.js";
+import { missingPrograms } from "../../support/system/programs.ts";
+import type { HaproxyLayout } from "../support/haproxy.ts";
+import { HaproxyDriverHarness, makeDesiredState } from "./driver-harness.ts";
+import { toTestMember } from "./helpers.ts";
+import { HaproxyScenario } from "./scenario.ts";
 
 const testWithHaproxy = test.skipIf(missingPrograms("haproxy").length > 0);
 

@@ -1,11 +1,11 @@
 import { expect, onTestFinished } from "vitest";
-import { freshNet } from "../../support/harness/loopback.js";
-import { startLoad } from "../harness/start-load.js";
-import { Haproxy, type HaproxyOptions } from "../support/haproxy.js";
-import type { LoadGenerator } from "../support/load-client.js";
-import { formatLoadReport } from "../support/load-recorder.js";
-import { WebProcess } from "../support/web-process.js";
-import type { TestMember } from "./driver-harness.js";
+import { freshNet } from "../../support/harness/loopback.ts";
+import { startLoad } from "../harness/start-load.ts";
+import { Haproxy, type HaproxyOptions } from "../support/haproxy.ts";
+import type { LoadGenerator } from "../support/load-client.ts";
+import { formatLoadReport } from "../support/load-recorder.ts";
+import { WebProcess } from "../support/web-process.ts";
+import type { TestMember } from "./driver-harness.ts";
 
 /** A loopback subnet reserved for the importing test file. */
 export const net = freshNet();

@@ -3,11 +3,11 @@ import { connect } from "node:http2";
 import { createConnection } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { timeUntil } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import type { HaproxyLayout } from "../support/haproxy.js";
-import { HttpConnection } from "../support/http-connection.js";
-import { HaproxyScenario } from "./scenario.js";
+import { timeUntil } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import type { HaproxyLayout } from "../support/haproxy.ts";
+import { HttpConnection } from "../support/http-connection.ts";
+import { HaproxyScenario } from "./scenario.ts";
 
 const testWithHaproxy = test.skipIf(missingPrograms("haproxy").length > 0);
 

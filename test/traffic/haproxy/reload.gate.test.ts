@@ -1,18 +1,18 @@
 import { existsSync } from "node:fs";
 import { expect, test } from "vitest";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { startLoad } from "../harness/start-load.js";
-import { recommendedConfig } from "../support/haproxy.js";
-import { formatLoadReport } from "../support/load-recorder.js";
-import { HaproxyDriverHarness, makeDesiredState } from "./driver-harness.js";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { startLoad } from "../harness/start-load.ts";
+import { recommendedConfig } from "../support/haproxy.ts";
+import { formatLoadReport } from "../support/load-recorder.ts";
+import { HaproxyDriverHarness, makeDesiredState } from "./driver-harness.ts";
 import {
   expectNoLossDuring,
   print,
   startHaproxy,
   startWebServer,
   toTestMember,
-} from "./helpers.js";
+} from "./helpers.ts";
 
 const testWithHaproxy = test.skipIf(missingPrograms("haproxy").length > 0);
 

@@ -1,10 +1,10 @@
 import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { InProcessBalancer } from "../harness/in-process-balancer.js";
-import type { HaproxyLayout } from "../support/haproxy.js";
-import { expectNoLossDuring, print, startHaproxy, startWebServer } from "./helpers.js";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { InProcessBalancer } from "../harness/in-process-balancer.ts";
+import type { HaproxyLayout } from "../support/haproxy.ts";
+import { expectNoLossDuring, print, startHaproxy, startWebServer } from "./helpers.ts";
 
 const testWithHaproxy = test.skipIf(missingPrograms("haproxy").length > 0);
 

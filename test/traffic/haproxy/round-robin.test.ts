@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { missingPrograms } from "../../support/system/programs.js";
-import { HaproxyScenario } from "./scenario.js";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { HaproxyScenario } from "./scenario.ts";
 
 describe.skipIf(missingPrograms("haproxy").length > 0)("an emptied round-robin backend", () => {
   test.for([

@@ -2,12 +2,12 @@ import { once } from "node:events";
 import { chmodSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import type { AddressInfo } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { eventually } from "../../support/harness/waiting.js";
-import { createOrigin } from "../../support/lb/origin.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { HaproxyDriverHarness, makeDesiredState } from "./driver-harness.js";
-import { net } from "./helpers.js";
-import { HaproxyScenario } from "./scenario.js";
+import { eventually } from "../../support/harness/waiting.ts";
+import { createOrigin } from "../../support/lb/origin.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { HaproxyDriverHarness, makeDesiredState } from "./driver-harness.ts";
+import { net } from "./helpers.ts";
+import { HaproxyScenario } from "./scenario.ts";
 
 const testWithHaproxy = test.skipIf(missingPrograms("haproxy").length > 0);
 

@@ -1,10 +1,10 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { missingPrograms } from "../../support/system/programs.js";
-import { type HaproxyLayout, type HaproxyOptions, recommendedConfig } from "../support/haproxy.js";
-import { HaproxyDriverHarness, makeBalancerConfig, makeDesiredState } from "./driver-harness.js";
-import { expectNoLossDuring, startHaproxy, startWebServer, toTestMember } from "./helpers.js";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { type HaproxyLayout, type HaproxyOptions, recommendedConfig } from "../support/haproxy.ts";
+import { HaproxyDriverHarness, makeBalancerConfig, makeDesiredState } from "./driver-harness.ts";
+import { expectNoLossDuring, startHaproxy, startWebServer, toTestMember } from "./helpers.ts";
 
 const testWithHaproxy = test.skipIf(missingPrograms("haproxy").length > 0);
 

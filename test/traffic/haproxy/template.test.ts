@@ -1,16 +1,16 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import type { Haproxy } from "../support/haproxy.js";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import type { Haproxy } from "../support/haproxy.ts";
 import {
   HaproxyDriverHarness,
   makeBalancerConfig,
   makeDesiredState,
   type TestMember,
-} from "./driver-harness.js";
-import { expectNoLossDuring, startHaproxy, startWebServer, toTestMember } from "./helpers.js";
+} from "./driver-harness.ts";
+import { expectNoLossDuring, startHaproxy, startWebServer, toTestMember } from "./helpers.ts";
 
 const testWithHaproxy = test.skipIf(missingPrograms("haproxy").length > 0);
 

@@ -1,11 +1,11 @@
 import { expect, onTestFinished, test } from "vitest";
-import { freshIp } from "../../support/harness/loopback.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { Haproxy } from "../support/haproxy.js";
-import { formatLoadReport } from "../support/load-recorder.js";
-import { Nginx, recommendedNginxConfig } from "../support/nginx.js";
-import { WebProcess } from "../support/web-process.js";
-import { startLoad } from "./start-load.js";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { Haproxy } from "../support/haproxy.ts";
+import { formatLoadReport } from "../support/load-recorder.ts";
+import { Nginx, recommendedNginxConfig } from "../support/nginx.ts";
+import { WebProcess } from "../support/web-process.ts";
+import { startLoad } from "./start-load.ts";
 
 const host = freshIp();
 

@@ -3,8 +3,8 @@ import { once } from "node:events";
 import { chmodSync, chownSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
-import { freshIp } from "../../support/harness/loopback.js";
-import { tempDir } from "../../support/temp-dir.js";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 export const nobody = 65_534;
 

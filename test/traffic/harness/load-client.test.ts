@@ -1,10 +1,10 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { freshIp } from "../../support/harness/loopback.js";
-import type { ClientName, LoadOptions } from "../support/load-client.js";
-import type { LoadReport } from "../support/load-recorder.js";
-import { startLoad } from "./start-load.js";
+import { freshIp } from "../../support/harness/loopback.ts";
+import type { ClientName, LoadOptions } from "../support/load-client.ts";
+import type { LoadReport } from "../support/load-recorder.ts";
+import { startLoad } from "./start-load.ts";
 
 const body = "web1\n";
 const okResponse = `HTTP/1.1 200 OK\r\ncontent-length: ${body.length}\r\n\r\n${body}`;

@@ -2,9 +2,9 @@ import { execFileSync } from "node:child_process";
 import { closeSync, constants, openSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
-import { trySyscall } from "../../../src/system/paths.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { tempDir } from "../../support/temp-dir.js";
+import { trySyscall } from "../../../src/system/paths.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 /** An empty file for a proxy's config to include. It can hold up a reload for as long as a test needs. */
 export class LoadGate {

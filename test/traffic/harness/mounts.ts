@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
-import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.ts";
 
 function run(...argv: [string, ...string[]]): boolean {
   const [program, ...args] = argv;

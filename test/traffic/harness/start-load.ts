@@ -1,8 +1,8 @@
 import { onTestFinished } from "vitest";
-import { defaultWaitTimeout, eventually } from "../../support/harness/waiting.js";
-import { LoadGenerator, type LoadOptions } from "../support/load-client.js";
-import type { LoadReport } from "../support/load-recorder.js";
-import type { WebProcess } from "../support/web-process.js";
+import { defaultWaitTimeout, eventually } from "../../support/harness/waiting.ts";
+import { LoadGenerator, type LoadOptions } from "../support/load-client.ts";
+import type { LoadReport } from "../support/load-recorder.ts";
+import type { WebProcess } from "../support/web-process.ts";
 
 /** Starts a load generator that is stopped when the test finishes, even if it fails. */
 export function startLoad(options: LoadOptions): LoadGenerator {

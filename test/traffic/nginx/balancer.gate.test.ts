@@ -1,14 +1,14 @@
 import { describe, expect, onTestFinished, test } from "vitest";
-import { freshIp } from "../../support/harness/loopback.js";
-import { timeUntil } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { InProcessBalancer, type NamedMember } from "../harness/in-process-balancer.js";
-import { startLoad } from "../harness/start-load.js";
-import { formatLoadReport, type LoadReport } from "../support/load-recorder.js";
-import { Nginx } from "../support/nginx.js";
-import { isFullRun } from "../support/size.js";
-import { WebProcess } from "../support/web-process.js";
-import { makeServer, NginxDriverHarness, nginxWithGeneration } from "./driver-harness.js";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { timeUntil } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { InProcessBalancer, type NamedMember } from "../harness/in-process-balancer.ts";
+import { startLoad } from "../harness/start-load.ts";
+import { formatLoadReport, type LoadReport } from "../support/load-recorder.ts";
+import { Nginx } from "../support/nginx.ts";
+import { isFullRun } from "../support/size.ts";
+import { WebProcess } from "../support/web-process.ts";
+import { makeServer, NginxDriverHarness, nginxWithGeneration } from "./driver-harness.ts";
 
 const ip = freshIp();
 

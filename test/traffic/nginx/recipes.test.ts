@@ -2,13 +2,13 @@ import { once } from "node:events";
 import { get } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { runCli } from "../../support/agent/agents.js";
-import { AgentProcess, agentCommands } from "../../support/harness/agent-process.js";
-import { missingNamespaces, missingPrograms } from "../../support/system/programs.js";
-import { type Host, Network } from "../support/network.js";
-import { Recipe, type RecipeName, recipeNames } from "../support/recipe.js";
-import { WebProcess } from "../support/web-process.js";
-import { echo, openWebSocket } from "../support/web-socket.js";
+import { runCli } from "../../support/agent/agents.ts";
+import { AgentProcess, agentCommands } from "../../support/harness/agent-process.ts";
+import { missingNamespaces, missingPrograms } from "../../support/system/programs.ts";
+import { type Host, Network } from "../support/network.ts";
+import { Recipe, type RecipeName, recipeNames } from "../support/recipe.ts";
+import { WebProcess } from "../support/web-process.ts";
+import { echo, openWebSocket } from "../support/web-socket.ts";
 
 const webPort = 8080;
 

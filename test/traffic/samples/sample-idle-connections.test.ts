@@ -3,13 +3,13 @@ import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { dirname, join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { packageRoot } from "../../support/harness/agent-process.js";
-import { freshIp } from "../../support/harness/loopback.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { startHaproxy } from "../haproxy/helpers.js";
-import { HttpConnection } from "../support/http-connection.js";
-import { Nginx } from "../support/nginx.js";
+import { packageRoot } from "../../support/harness/agent-process.ts";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { startHaproxy } from "../haproxy/helpers.ts";
+import { HttpConnection } from "../support/http-connection.ts";
+import { Nginx } from "../support/nginx.ts";
 
 const readSample = (name: string) => readFileSync(join(packageRoot, "handlers/lb", name), "utf8");
 

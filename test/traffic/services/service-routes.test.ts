@@ -2,15 +2,15 @@ import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { text as readBody } from "node:stream/consumers";
 import { describe, expect, onTestFailed, onTestFinished, test } from "vitest";
-import { findFreePort } from "../../support/harness/loopback.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { net, print, startHaproxy, startWebServer } from "../haproxy/helpers.js";
-import { InProcessBalancer, type NamedMember } from "../harness/in-process-balancer.js";
-import { type Haproxy, type HaproxyLayout, recommendedConfig } from "../support/haproxy.js";
-import { Nginx, type NginxLayout, recommendedNginxConfig } from "../support/nginx.js";
-import { openRequest, requestHost, waitForResponse } from "../support/request-host.js";
-import type { WebProcess } from "../support/web-process.js";
+import { findFreePort } from "../../support/harness/loopback.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { net, print, startHaproxy, startWebServer } from "../haproxy/helpers.ts";
+import { InProcessBalancer, type NamedMember } from "../harness/in-process-balancer.ts";
+import { type Haproxy, type HaproxyLayout, recommendedConfig } from "../support/haproxy.ts";
+import { Nginx, type NginxLayout, recommendedNginxConfig } from "../support/nginx.ts";
+import { openRequest, requestHost, waitForResponse } from "../support/request-host.ts";
+import type { WebProcess } from "../support/web-process.ts";
 
 type Settings = Readonly<Record<string, unknown>>;
 

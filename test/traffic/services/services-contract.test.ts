@@ -5,15 +5,15 @@ import { connect } from "node:net";
 import { text as readBody } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { readDocPage } from "../../support/docs/doc-pages.js";
-import { defaultWaitTimeout, withDeadline } from "../../support/harness/waiting.js";
-import { missingPrograms } from "../../support/system/programs.js";
-import { openRequest, waitForResponse } from "../support/request-host.js";
-import { type ProxyName, proxyNames } from "../support/sample-proxy.js";
-import { type Edge, getServiceHost, ServicesTestbed } from "../support/services-testbed.js";
-import { type WebNode, webPort } from "../support/testbed.js";
-import { echo, openWebSocket } from "../support/web-socket.js";
-import { canRunSample, runCli } from "./services-helpers.js";
+import { readDocPage } from "../../support/docs/doc-pages.ts";
+import { defaultWaitTimeout, withDeadline } from "../../support/harness/waiting.ts";
+import { missingPrograms } from "../../support/system/programs.ts";
+import { openRequest, waitForResponse } from "../support/request-host.ts";
+import { type ProxyName, proxyNames } from "../support/sample-proxy.ts";
+import { type Edge, getServiceHost, ServicesTestbed } from "../support/services-testbed.ts";
+import { type WebNode, webPort } from "../support/testbed.ts";
+import { echo, openWebSocket } from "../support/web-socket.ts";
+import { canRunSample, runCli } from "./services-helpers.ts";
 
 // Runs the table in docs/guides/services.md. Each row describes what it observes on each proxy, and
 // the description must equal the published cell. All proxies share one cluster, and the rows that

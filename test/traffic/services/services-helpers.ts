@@ -1,9 +1,9 @@
 import { execFile, execFileSync } from "node:child_process";
 import { promisify } from "node:util";
-import { gossipdBin } from "../../support/harness/agent-process.js";
-import { findProgram, missingNamespaces, missingPrograms } from "../../support/system/programs.js";
-import type { ProxyName } from "../support/sample-proxy.js";
-import type { Edge } from "../support/services-testbed.js";
+import { gossipdBin } from "../../support/harness/agent-process.ts";
+import { findProgram, missingNamespaces, missingPrograms } from "../../support/system/programs.ts";
+import type { ProxyName } from "../support/sample-proxy.ts";
+import type { Edge } from "../support/services-testbed.ts";
 
 export function canRunSample(proxy: ProxyName): boolean {
   if (missingPrograms(proxy, "curl").length > 0 || missingNamespaces() !== undefined) return false;

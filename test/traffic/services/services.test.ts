@@ -3,17 +3,17 @@ import { get, type IncomingMessage } from "node:http";
 import { get as getOverTls } from "node:https";
 import { text } from "node:stream/consumers";
 import { describe, expect, onTestFailed, onTestFinished, test } from "vitest";
-import { readCodeBlocks } from "../../support/docs/doc-pages.js";
-import { defaultWaitTimeout, eventually, withDeadline } from "../../support/harness/waiting.js";
-import { startLoad } from "../harness/start-load.js";
-import type { LoadGenerator, LoadOptions } from "../support/load-client.js";
-import type { LostRequest } from "../support/load-recorder.js";
-import { openRequest, requestHost, waitForResponse } from "../support/request-host.js";
-import { type ProxyName, proxyNames, type SampleOptions } from "../support/sample-proxy.js";
-import { type Edge, getServiceHost, ServicesTestbed } from "../support/services-testbed.js";
-import type { WebNode } from "../support/testbed.js";
-import { echo, openWebSocket } from "../support/web-socket.js";
-import { canRunSample, printEdgeLogs, runCli } from "./services-helpers.js";
+import { readCodeBlocks } from "../../support/docs/doc-pages.ts";
+import { defaultWaitTimeout, eventually, withDeadline } from "../../support/harness/waiting.ts";
+import { startLoad } from "../harness/start-load.ts";
+import type { LoadGenerator, LoadOptions } from "../support/load-client.ts";
+import type { LostRequest } from "../support/load-recorder.ts";
+import { openRequest, requestHost, waitForResponse } from "../support/request-host.ts";
+import { type ProxyName, proxyNames, type SampleOptions } from "../support/sample-proxy.ts";
+import { type Edge, getServiceHost, ServicesTestbed } from "../support/services-testbed.ts";
+import type { WebNode } from "../support/testbed.ts";
+import { echo, openWebSocket } from "../support/web-socket.ts";
+import { canRunSample, printEdgeLogs, runCli } from "./services-helpers.ts";
 
 interface Service {
   readonly name: string;

@@ -1,10 +1,10 @@
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
-import type { ManagedProcess } from "../../support/harness/managed-process.js";
-import { timeUntil } from "../../support/harness/waiting.js";
-import { defaultsSection, globalSection, Haproxy, type HaproxyLayout } from "./haproxy.js";
-import type { Host, Network } from "./network.js";
-import { WebProcess } from "./web-process.js";
+import type { ManagedProcess } from "../../support/harness/managed-process.ts";
+import { timeUntil } from "../../support/harness/waiting.ts";
+import { defaultsSection, globalSection, Haproxy, type HaproxyLayout } from "./haproxy.ts";
+import type { Host, Network } from "./network.ts";
+import { WebProcess } from "./web-process.ts";
 
 /** The program that moves the virtual IP, such as keepalived or an agent. */
 export interface AddressManager {

@@ -1,11 +1,11 @@
-import { RpcClient } from "../../../src/rpc/client.js";
+import { RpcClient } from "../../../src/rpc/client.ts";
 import {
   type AgentKind,
   AgentProcess,
   type AgentProcessOptions,
   agentCommands,
   rpcPort,
-} from "../../support/harness/agent-process.js";
+} from "../../support/harness/agent-process.ts";
 
 export interface AgentOptions extends AgentProcessOptions {
   readonly kind: AgentKind;

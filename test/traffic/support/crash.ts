@@ -1,7 +1,7 @@
-import { timeUntil } from "../../support/harness/waiting.js";
-import { LoadGenerator } from "./load-client.js";
-import type { LoadReport, LostRequest } from "./load-recorder.js";
-import { Testbed, type TestbedOptions, type WebNode } from "./testbed.js";
+import { timeUntil } from "../../support/harness/waiting.ts";
+import { LoadGenerator } from "./load-client.ts";
+import type { LoadReport, LostRequest } from "./load-recorder.ts";
+import { Testbed, type TestbedOptions, type WebNode } from "./testbed.ts";
 
 export interface CrashResult {
   readonly report: LoadReport;

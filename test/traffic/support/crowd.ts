@@ -1,6 +1,6 @@
 import { createServer, type Server } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Agent } from "../../../src/lib/index.js";
+import { Agent } from "../../../src/lib/index.ts";
 
 /**
  * Usage: `crowd.js JOIN PORT SPREAD NAME=IP...`

@@ -1,5 +1,5 @@
 import { readFileSync } from "node:fs";
-import { type Haproxy, isInService, type RuntimeServer } from "./haproxy.js";
+import { type Haproxy, isInService, type RuntimeServer } from "./haproxy.ts";
 
 /** A server line in the managed block, parsed independently of the code under test. */
 interface FileServer {

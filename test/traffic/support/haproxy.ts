@@ -1,10 +1,10 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { join } from "node:path";
-import { findFreePort } from "../../support/harness/loopback.js";
-import { ManagedProcess } from "../../support/harness/managed-process.js";
-import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
-import { defaultWaitTimeout, timeUntil } from "../../support/harness/waiting.js";
+import { findFreePort } from "../../support/harness/loopback.ts";
+import { ManagedProcess } from "../../support/harness/managed-process.ts";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.ts";
+import { defaultWaitTimeout, timeUntil } from "../../support/harness/waiting.ts";
 
 /** The address and file paths of a test HAProxy. */
 export interface HaproxyLayout {

@@ -1,5 +1,5 @@
 import { createInterface } from "node:readline";
-import { Agent } from "../../../src/lib/index.js";
+import { Agent } from "../../../src/lib/index.ts";
 
 /**
  * Usage: `hostile-crowd.js JOIN`

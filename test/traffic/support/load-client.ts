@@ -1,7 +1,7 @@
 import { setMaxListeners } from "node:events";
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
-import { HttpConnection, type Request, type RequestOutcome } from "./http-connection.js";
-import { LoadRecorder, type LoadReport } from "./load-recorder.js";
+import { HttpConnection, type Request, type RequestOutcome } from "./http-connection.ts";
+import { LoadRecorder, type LoadReport } from "./load-recorder.ts";
 
 /** The request that a client sends, and whether it reuses its connection. */
 interface ClientKind {

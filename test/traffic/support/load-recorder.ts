@@ -1,4 +1,4 @@
-import type { FailureKind } from "./http-connection.js";
+import type { FailureKind } from "./http-connection.ts";
 
 /** A successful request. All times are `performance.now()` values of this process. */
 interface CompletedRequest {

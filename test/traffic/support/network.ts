@@ -1,8 +1,8 @@
 import { execFileSync, spawnSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { packageRoot } from "../../support/harness/agent-process.js";
-import { timeUntil } from "../../support/harness/waiting.js";
+import { packageRoot } from "../../support/harness/agent-process.ts";
+import { timeUntil } from "../../support/harness/waiting.ts";
 
 /** A simulated host, backed by a network namespace. */
 export interface Host {

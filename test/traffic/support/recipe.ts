@@ -1,10 +1,10 @@
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { packageRoot } from "../../support/harness/agent-process.js";
-import { ManagedProcess } from "../../support/harness/managed-process.js";
-import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
-import { HttpConnection } from "./http-connection.js";
-import type { Host } from "./network.js";
+import { packageRoot } from "../../support/harness/agent-process.ts";
+import { ManagedProcess } from "../../support/harness/managed-process.ts";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.ts";
+import { HttpConnection } from "./http-connection.ts";
+import type { Host } from "./network.ts";
 
 export const recipeNames = [
   "README",

@@ -2,7 +2,7 @@ import { execFileSync } from "node:child_process";
 import { existsSync, mkdtempSync, readdirSync, renameSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { packageRoot } from "../../support/harness/agent-process.js";
+import { packageRoot } from "../../support/harness/agent-process.ts";
 
 /** The newest recorded release, as `VERSION-COMMIT`. Only its programs must work with this build. */
 export const previousRelease = readdirSync(join(packageRoot, "test/fixtures/releases"))

@@ -1,7 +1,7 @@
 import { get, type IncomingMessage } from "node:http";
-import { defaultWaitTimeout, eventually } from "../../support/harness/waiting.js";
-import { HttpConnection } from "./http-connection.js";
-import type { LoadOptions } from "./load-client.js";
+import { defaultWaitTimeout, eventually } from "../../support/harness/waiting.ts";
+import { HttpConnection } from "./http-connection.ts";
+import type { LoadOptions } from "./load-client.ts";
 
 type Target = LoadOptions["target"];
 

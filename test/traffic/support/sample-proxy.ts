@@ -1,11 +1,11 @@
 import { execFileSync } from "node:child_process";
 import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { packageRoot } from "../../support/harness/agent-process.js";
-import { ManagedProcess } from "../../support/harness/managed-process.js";
-import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
-import { sendSocketCommand } from "./haproxy.js";
-import type { Host } from "./network.js";
+import { packageRoot } from "../../support/harness/agent-process.ts";
+import { ManagedProcess } from "../../support/harness/managed-process.ts";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.ts";
+import { sendSocketCommand } from "./haproxy.ts";
+import type { Host } from "./network.ts";
 
 export const proxyNames = ["haproxy", "nginx", "caddy", "traefik"] as const;
 

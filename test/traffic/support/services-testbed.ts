@@ -1,11 +1,11 @@
-import type { AgentProcessOptions } from "../../support/harness/agent-process.js";
-import type { ManagedProcess } from "../../support/harness/managed-process.js";
-import { ClusterAgent } from "./cluster-agent.js";
-import { type Host, Network } from "./network.js";
-import { requestHost } from "./request-host.js";
-import { type ProxyName, type SampleOptions, SampleProxy } from "./sample-proxy.js";
-import { WebNode, webPort } from "./testbed.js";
-import { WebProcess } from "./web-process.js";
+import type { AgentProcessOptions } from "../../support/harness/agent-process.ts";
+import type { ManagedProcess } from "../../support/harness/managed-process.ts";
+import { ClusterAgent } from "./cluster-agent.ts";
+import { type Host, Network } from "./network.ts";
+import { requestHost } from "./request-host.ts";
+import { type ProxyName, type SampleOptions, SampleProxy } from "./sample-proxy.ts";
+import { WebNode, webPort } from "./testbed.ts";
+import { WebProcess } from "./web-process.ts";
 
 /** A proxy that runs from its sample files, and the agent that manages it. */
 export interface Edge {

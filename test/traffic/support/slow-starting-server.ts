@@ -1,6 +1,6 @@
-import { AgentProcess, agentCommands } from "../../support/harness/agent-process.js";
-import { ManagedProcess } from "../../support/harness/managed-process.js";
-import type { Host } from "./network.js";
+import { AgentProcess, agentCommands } from "../../support/harness/agent-process.ts";
+import { ManagedProcess } from "../../support/harness/managed-process.ts";
+import type { Host } from "./network.ts";
 
 export interface SlowServerOptions extends Host {
   readonly name: string;

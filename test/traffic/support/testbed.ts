@@ -1,15 +1,15 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { AgentKind } from "../../support/harness/agent-process.js";
-import { agentCommands, packageRoot } from "../../support/harness/agent-process.js";
-import { freshNet } from "../../support/harness/loopback.js";
-import { ManagedProcess } from "../../support/harness/managed-process.js";
-import { timeUntil } from "../../support/harness/waiting.js";
-import { ClusterAgent } from "./cluster-agent.js";
-import { configWithoutAborts, Haproxy, type HaproxyLayout, isInService } from "./haproxy.js";
-import type { Network } from "./network.js";
-import { TutorialHandlers, tutorialConfig } from "./tutorial-handlers.js";
-import { WebProcess } from "./web-process.js";
+import type { AgentKind } from "../../support/harness/agent-process.ts";
+import { agentCommands, packageRoot } from "../../support/harness/agent-process.ts";
+import { freshNet } from "../../support/harness/loopback.ts";
+import { ManagedProcess } from "../../support/harness/managed-process.ts";
+import { timeUntil } from "../../support/harness/waiting.ts";
+import { ClusterAgent } from "./cluster-agent.ts";
+import { configWithoutAborts, Haproxy, type HaproxyLayout, isInService } from "./haproxy.ts";
+import type { Network } from "./network.ts";
+import { TutorialHandlers, tutorialConfig } from "./tutorial-handlers.ts";
+import { WebProcess } from "./web-process.ts";
 
 /**
  * How the proxy learns about membership:

@@ -1,7 +1,7 @@
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { HaproxyLayout } from "./haproxy.js";
+import type { HaproxyLayout } from "./haproxy.ts";
 
 /**
  * The baseline setup from Serf tutorials such as the web-load-balancer demo. A handler script per

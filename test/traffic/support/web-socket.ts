@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { get } from "node:http";
 import type { Socket } from "node:net";
-import type { LoadOptions } from "./load-client.js";
+import type { LoadOptions } from "./load-client.ts";
 
 /** Rejects if the response does not switch protocols. */
 export function openWebSocket(target: LoadOptions["target"], host: string): Promise<Socket> {

@@ -2,12 +2,12 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { gossipdBin } from "../../support/harness/agent-process.js";
-import { missingNamespaces, missingPrograms } from "../../support/system/programs.js";
-import { tempDir } from "../../support/temp-dir.js";
-import { ClusterAgent } from "../support/cluster-agent.js";
-import { type Host, Network } from "../support/network.js";
-import { WebProcess } from "../support/web-process.js";
+import { gossipdBin } from "../../support/harness/agent-process.ts";
+import { missingNamespaces, missingPrograms } from "../../support/system/programs.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { ClusterAgent } from "../support/cluster-agent.ts";
+import { type Host, Network } from "../support/network.ts";
+import { WebProcess } from "../support/web-process.ts";
 
 const net = "10.78.0";
 const virtualIp = `${net}.100`;

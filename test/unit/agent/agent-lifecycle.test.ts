@@ -1,24 +1,24 @@
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import type { SupervisedApp } from "../../../src/agent/component.js";
-import { DrainCoordinator } from "../../../src/agent/components/drain.js";
-import { LbComponent } from "../../../src/agent/components/lb-component.js";
-import { ReloadableSettings } from "../../../src/agent/config/reloadable-settings.js";
-import { SnapshotFile } from "../../../src/agent/disk/snapshot-file.js";
-import { MetricsAggregator } from "../../../src/agent/metrics/metrics.js";
-import { MetricsPoller } from "../../../src/agent/metrics/metrics-poller.js";
-import { AddressMonitor } from "../../../src/agent/net/advertise/address-monitor.js";
-import { SerfDriver } from "../../../src/agent/net/sockets/driver.js";
-import { runAgent } from "../../../src/agent/run-agent.js";
-import { AgentStatusReporter } from "../../../src/agent/status/self-status.js";
-import { EventHub } from "../../../src/handlers/dispatch/event-hub.js";
-import { HandlerJournal } from "../../../src/handlers/journal/handler-journal.js";
-import { HttpServer } from "../../../src/http/server.js";
-import { RpcServer } from "../../../src/rpc/server.js";
-import { Serf } from "../../../src/serf/serf.js";
-import { gossipPort } from "../../support/harness/agent-process.js";
-import { freshNet } from "../../support/harness/loopback.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { tempDir } from "../../support/temp-dir.js";
+import type { SupervisedApp } from "../../../src/agent/component.ts";
+import { DrainCoordinator } from "../../../src/agent/components/drain.ts";
+import { LbComponent } from "../../../src/agent/components/lb-component.ts";
+import { ReloadableSettings } from "../../../src/agent/config/reloadable-settings.ts";
+import { SnapshotFile } from "../../../src/agent/disk/snapshot-file.ts";
+import { MetricsAggregator } from "../../../src/agent/metrics/metrics.ts";
+import { MetricsPoller } from "../../../src/agent/metrics/metrics-poller.ts";
+import { AddressMonitor } from "../../../src/agent/net/advertise/address-monitor.ts";
+import { SerfDriver } from "../../../src/agent/net/sockets/driver.ts";
+import { runAgent } from "../../../src/agent/run-agent.ts";
+import { AgentStatusReporter } from "../../../src/agent/status/self-status.ts";
+import { EventHub } from "../../../src/handlers/dispatch/event-hub.ts";
+import { HandlerJournal } from "../../../src/handlers/journal/handler-journal.ts";
+import { HttpServer } from "../../../src/http/server.ts";
+import { RpcServer } from "../../../src/rpc/server.ts";
+import { Serf } from "../../../src/serf/serf.ts";
+import { gossipPort } from "../../support/harness/agent-process.ts";
+import { freshNet } from "../../support/harness/loopback.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 /** The components and the lifecycle methods to spy on. */
 const components: Readonly<

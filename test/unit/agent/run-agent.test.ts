@@ -1,11 +1,11 @@
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { runAgent } from "../../../src/agent/run-agent.js";
-import { gossipPort } from "../../support/harness/agent-process.js";
-import { freshNet } from "../../support/harness/loopback.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { tempDir } from "../../support/temp-dir.js";
+import { runAgent } from "../../../src/agent/run-agent.ts";
+import { gossipPort } from "../../support/harness/agent-process.ts";
+import { freshNet } from "../../support/harness/loopback.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 /** Runs an agent in this process that is expected to fail at startup. */
 async function runFailingAgent(...args: string[]): Promise<{ code: number; lines: string[] }> {

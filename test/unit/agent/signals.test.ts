@@ -3,7 +3,7 @@ import {
   type AgentSignal,
   getSignalAction,
   type SignalAction,
-} from "../../../src/agent/signals.js";
+} from "../../../src/agent/signals.ts";
 
 interface Row {
   readonly signal: AgentSignal;

@@ -1,6 +1,6 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { diffByIdentity } from "../../../src/base/collections.js";
+import { diffByIdentity } from "../../../src/base/collections.ts";
 
 test("diffByIdentity returns the objects that are in only one list, in their order", async () => {
   const items = Array.from({ length: 6 }, (_, id) => ({ id }));

@@ -4,7 +4,7 @@ import {
   getErrorMessage,
   InvariantError,
   OperatorError,
-} from "../../../src/base/errors.js";
+} from "../../../src/base/errors.ts";
 
 describe("errors", () => {
   test("assert throws InvariantError only when the condition is false", () => {

@@ -1,7 +1,7 @@
 import { createRequire } from "node:module";
 import { expect, test } from "vitest";
-import { OperatorError } from "../../../src/base/errors.js";
-import { lazyImport } from "../../../src/base/lazy-import.js";
+import { OperatorError } from "../../../src/base/errors.ts";
+import { lazyImport } from "../../../src/base/lazy-import.ts";
 
 test("throws an error that says to restart the agent when a lazily imported ES module is missing", async () => {
   const missingPath = "../../../src/base/gone.js";

@@ -5,7 +5,7 @@ import {
   randomIntBelow,
   SeededRandom,
   shuffle,
-} from "../../../src/base/random.js";
+} from "../../../src/base/random.ts";
 
 const takeNumbers = (random: RandomSource, count: number): number[] =>
   Array.from({ length: count }, () => random.next());

@@ -5,8 +5,8 @@ import {
   hasHelpFlag,
   parseArguments,
   parseTagPairs,
-} from "../../../src/cli/argv.js";
-import type { CliCommand, FlagSpec } from "../../../src/cli/command.js";
+} from "../../../src/cli/argv.ts";
+import type { CliCommand, FlagSpec } from "../../../src/cli/command.ts";
 
 const options: readonly FlagSpec[] = [
   { flag: "name", kind: "text", help: "" },

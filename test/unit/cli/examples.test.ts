@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
-import { parseArguments } from "../../../src/cli/argv.js";
-import { flattenCommandTree, loadCommandTree } from "../../../src/cli/completion/command-tree.js";
-import { runCommandLine } from "../../../src/cli/main.js";
-import { commandRegistry } from "../../../src/cli/registry.js";
-import { FakeTerminal } from "../../support/cli/fake-terminal.js";
+import { parseArguments } from "../../../src/cli/argv.ts";
+import { flattenCommandTree, loadCommandTree } from "../../../src/cli/completion/command-tree.ts";
+import { runCommandLine } from "../../../src/cli/main.ts";
+import { commandRegistry } from "../../../src/cli/registry.ts";
+import { FakeTerminal } from "../../support/cli/fake-terminal.ts";
 
 const commands = flattenCommandTree(await loadCommandTree(commandRegistry)).map(
   ({ command }) => command,

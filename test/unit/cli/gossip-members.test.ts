@@ -1,9 +1,9 @@
 import { expect, test, vi } from "vitest";
-import { runCommandLine } from "../../../src/cli/main.js";
-import { FakeTerminal } from "../../support/cli/fake-terminal.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { createMember } from "../../support/members.js";
-import { TestRpcServer } from "../../support/rpc/test-server.js";
+import { runCommandLine } from "../../../src/cli/main.ts";
+import { FakeTerminal } from "../../support/cli/fake-terminal.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { createMember } from "../../support/members.ts";
+import { TestRpcServer } from "../../support/rpc/test-server.ts";
 
 /** Runs a command, and returns the filters of its requests for the members. */
 async function recordFilters(line: string) {

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { flattenCommandTree, loadCommandTree } from "../../../src/cli/completion/command-tree.js";
-import { commandRegistry } from "../../../src/cli/registry.js";
-import { runAtTerminal, runCliCommand } from "../../support/cli/run-command.js";
-import { TestRpcServer } from "../../support/rpc/test-server.js";
+import { flattenCommandTree, loadCommandTree } from "../../../src/cli/completion/command-tree.ts";
+import { commandRegistry } from "../../../src/cli/registry.ts";
+import { runAtTerminal, runCliCommand } from "../../support/cli/run-command.ts";
+import { TestRpcServer } from "../../support/rpc/test-server.ts";
 
 const names = flattenCommandTree(await loadCommandTree(commandRegistry))
   .filter(({ command }) => command.options.some(({ flag }) => flag === "format"))

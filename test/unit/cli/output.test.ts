@@ -6,8 +6,8 @@ import {
   formatColumns,
   formatGoJson,
   toSortedObject,
-} from "../../../src/cli/output.js";
-import { anyCharacter } from "../../support/arbitraries.js";
+} from "../../../src/cli/output.ts";
+import { anyCharacter } from "../../support/arbitraries.ts";
 
 test("formatColumns pads every column except the last to its widest cell", () => {
   const rows = [

@@ -2,8 +2,8 @@ import { spawnSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { type RestartableProcess, restartUnderInit } from "../../../src/cli/pid-one.js";
-import { tempDir } from "../../support/temp-dir.js";
+import { type RestartableProcess, restartUnderInit } from "../../../src/cli/pid-one.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 interface Restart {
   readonly init: string;

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { recoverRawArguments } from "../../../src/cli/main.js";
-import { encodeText } from "../../../src/wire/text.js";
+import { recoverRawArguments } from "../../../src/cli/main.ts";
+import { encodeText } from "../../../src/wire/text.ts";
 
 /**
  * Runs `recoverRawArguments` as if the process had been started with `rawArgs`, and returns the

@@ -2,10 +2,10 @@ import { once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { packMsgpackValues } from "../../../src/rpc/framing.js";
-import { runAtTerminal, runCliCommand, startCommand } from "../../support/cli/run-command.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { tempDir } from "../../support/temp-dir.js";
+import { packMsgpackValues } from "../../../src/rpc/framing.ts";
+import { runAtTerminal, runCliCommand, startCommand } from "../../support/cli/run-command.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 /** Starts a TCP server that calls `respond` when a client has sent its handshake. */
 async function startServer(respond: (socket: Socket) => void) {

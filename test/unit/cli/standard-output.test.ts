@@ -2,9 +2,9 @@ import { openSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { PassThrough } from "node:stream";
 import { expect, test } from "vitest";
-import { formatSystemError } from "../../../src/base/system-errors.js";
-import { StdioWriter } from "../../../src/cli/standard-output.js";
-import { tempDir } from "../../support/temp-dir.js";
+import { formatSystemError } from "../../../src/base/system-errors.ts";
+import { StdioWriter } from "../../../src/cli/standard-output.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 /** Creates a `StdioWriter` that writes to `path`, and an array that collects its errors. */
 function createOutput(path: string): { output: StdioWriter; errors: string[] } {

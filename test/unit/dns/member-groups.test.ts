@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { member, runDnsQuery } from "../../support/dns/query-helpers.js";
+import { member, runDnsQuery } from "../../support/dns/query-helpers.ts";
 
 const members = [
   member("web1", 1, { role: "web", port: "80", version: "1.2.3", "app.tier": "front" }),

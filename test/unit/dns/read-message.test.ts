@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { readDnsMessage } from "../../../src/dns/read-message.js";
+import { readDnsMessage } from "../../../src/dns/read-message.ts";
 
 /** Builds a message whose header declares `answerCount` answers, followed by `rest`. */
 function buildMessage(

@@ -1,6 +1,6 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { computeSrvWeights } from "../../../src/dns/srv-weights.js";
+import { computeSrvWeights } from "../../../src/dns/srv-weights.ts";
 
 test.for([
   { weights: [100, 100], expected: [1] },

@@ -8,8 +8,8 @@ import {
   respondTo,
   web1,
   web2,
-} from "../../support/dns/query-helpers.js";
-import { sampleSize } from "../../support/seeds.js";
+} from "../../support/dns/query-helpers.ts";
+import { sampleSize } from "../../support/seeds.ts";
 
 /** Encodes a question. Each character of a label stands for one byte. */
 function encodeQuestion(labels: readonly string[], type = 1, questionClass = 1): Buffer {

@@ -1,8 +1,8 @@
 import { chmodSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import type { Finding } from "../../../src/doctor/finding.js";
-import { findProgram } from "../../support/system/programs.js";
-import { tempDir } from "../../support/temp-dir.js";
+import type { Finding } from "../../../src/doctor/finding.ts";
+import { findProgram } from "../../support/system/programs.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 /** A temporary directory that is removed when the test finishes. */
 export class TestDirectory {

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { PeerDiagnosticsClient } from "../../../src/doctor/peer-client.js";
-import { createMember } from "../../support/members.js";
+import { PeerDiagnosticsClient } from "../../../src/doctor/peer-client.ts";
+import { createMember } from "../../support/members.ts";
 
 test.for([
   { acks: ["ab"], unresponsive: [] },

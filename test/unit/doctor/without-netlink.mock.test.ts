@@ -1,19 +1,19 @@
 import { expect, test, vi } from "vitest";
-import { OperatorError } from "../../../src/base/errors.js";
-import { checkServers } from "../../../src/doctor/balancer/server-reachability.js";
-import { checkSeeds } from "../../../src/doctor/cluster/seeds.js";
-import { ApplicationProblemCache } from "../../../src/doctor/peer-client.js";
-import { createMember } from "../../support/members.js";
-import { formatProblems } from "./helpers.js";
+import { OperatorError } from "../../../src/base/errors.ts";
+import { checkServers } from "../../../src/doctor/balancer/server-reachability.ts";
+import { checkSeeds } from "../../../src/doctor/cluster/seeds.ts";
+import { ApplicationProblemCache } from "../../../src/doctor/peer-client.ts";
+import { createMember } from "../../support/members.ts";
+import { formatProblems } from "./helpers.ts";
 
-vi.mock("../../../src/system/network/network-interfaces.js", () => ({
+vi.mock("../../../src/system/network/network-interfaces.ts", () => ({
   readInterfaces() {
     throw new OperatorError("AF_NETLINK sockets are not permitted");
   },
 }));
 
 // A remote host that refuses connections cannot be set up without privileges.
-vi.mock("../../../src/system/network/probe.js", () => ({
+vi.mock("../../../src/system/network/probe.ts", () => ({
   probeSocket: () => Promise.reject(Object.assign(new Error("refused"), { code: "ECONNREFUSED" })),
 }));
 

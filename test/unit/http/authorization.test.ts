@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { httpRoutes } from "../../../src/http/app.js";
-import { ScriptedHost, startHttpFixture } from "../../support/http/scripted-host.js";
-import { fakeClientAddress } from "../../support/system/client-address.js";
+import { httpRoutes } from "../../../src/http/app.ts";
+import { ScriptedHost, startHttpFixture } from "../../support/http/scripted-host.ts";
+import { fakeClientAddress } from "../../support/system/client-address.ts";
 
 const openPaths = ["/healthz", "/readyz", "/metrics"];
 const readPaths = httpRoutes.filter(({ method }) => method === "GET").map(({ path }) => path);

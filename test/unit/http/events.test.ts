@@ -1,10 +1,10 @@
 import { once } from "node:events";
 import type { Socket } from "node:net";
 import { expect, test } from "vitest";
-import { EventReplayBuffer } from "../../../src/http/event-replay-buffer.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { formatGetRequest, RawHttpClient } from "../../support/http/raw-client.js";
-import { fixedTime, type HttpFixture, startHttpFixture } from "../../support/http/scripted-host.js";
+import { EventReplayBuffer } from "../../../src/http/event-replay-buffer.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { formatGetRequest, RawHttpClient } from "../../support/http/raw-client.ts";
+import { fixedTime, type HttpFixture, startHttpFixture } from "../../support/http/scripted-host.ts";
 
 /** A raw SSE client that exposes the full response text. */
 class SseClient {

@@ -1,13 +1,13 @@
 import { expect, test } from "vitest";
-import { httpRoutes } from "../../../src/http/app.js";
+import { httpRoutes } from "../../../src/http/app.ts";
 import {
   paths,
   validateAgainstSchema,
   validateResponse,
-} from "../../support/http/openapi-validation.js";
-import { ScriptedHost, secret, startHttpFixture } from "../../support/http/scripted-host.js";
-import { createMember } from "../../support/members.js";
-import { fakeClientAddress } from "../../support/system/client-address.js";
+} from "../../support/http/openapi-validation.ts";
+import { ScriptedHost, secret, startHttpFixture } from "../../support/http/scripted-host.ts";
+import { createMember } from "../../support/members.ts";
+import { fakeClientAddress } from "../../support/system/client-address.ts";
 
 const json = { "content-type": "application/json" };
 const authorised = { ...json, authorization: "Bearer right" };

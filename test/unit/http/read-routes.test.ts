@@ -1,6 +1,6 @@
 import { expect, test, vi } from "vitest";
-import { statusPageHeader } from "../../../src/base/cluster/pool-handlers.js";
-import { ScriptedHost, startHttpFixture } from "../../support/http/scripted-host.js";
+import { statusPageHeader } from "../../../src/base/cluster/pool-handlers.ts";
+import { ScriptedHost, startHttpFixture } from "../../support/http/scripted-host.ts";
 
 test.for([
   { client: "the status page", headers: { [statusPageHeader]: "1" }, calls: 0 },

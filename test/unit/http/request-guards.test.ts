@@ -4,10 +4,10 @@ import { createServer } from "node:net";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { isAllowedHost } from "../../../src/http/request-guards.js";
-import { HttpServer } from "../../../src/http/server.js";
-import { ScriptedHost, startHttpFixture } from "../../support/http/scripted-host.js";
-import { tempDir } from "../../support/temp-dir.js";
+import { isAllowedHost } from "../../../src/http/request-guards.ts";
+import { HttpServer } from "../../../src/http/server.ts";
+import { ScriptedHost, startHttpFixture } from "../../support/http/scripted-host.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 interface TestResponse {
   readonly status: number;

@@ -1,13 +1,13 @@
 import { expect, onTestFinished, test } from "vitest";
-import { OperatorError } from "../../../src/base/errors.js";
-import { HttpServer } from "../../../src/http/server.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { formatGetRequest, RawHttpClient } from "../../support/http/raw-client.js";
+import { OperatorError } from "../../../src/base/errors.ts";
+import { HttpServer } from "../../../src/http/server.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { formatGetRequest, RawHttpClient } from "../../support/http/raw-client.ts";
 import {
   type HttpFixture,
   ScriptedHost,
   startHttpFixture,
-} from "../../support/http/scripted-host.js";
+} from "../../support/http/scripted-host.ts";
 
 function parseErrorCode(text: string): string {
   const { error } = JSON.parse(text.slice(text.indexOf("\r\n\r\n"))) as { error: { code: string } };

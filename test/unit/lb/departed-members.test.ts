@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
-import { DnsNameIndex } from "../../../src/dns/name-index.js";
-import { History, type HistoryProfile } from "../../support/lb/history.js";
-import { enableProbes, listWebServers } from "../../support/lb/history-profiles.js";
-import { member, primaryPool } from "../../support/lb/policy.js";
-import { sampleBalancer } from "../../support/lb/samples.js";
-import { sampleSize, seeds } from "../../support/seeds.js";
+import { DnsNameIndex } from "../../../src/dns/name-index.ts";
+import { History, type HistoryProfile } from "../../support/lb/history.ts";
+import { enableProbes, listWebServers } from "../../support/lb/history-profiles.ts";
+import { member, primaryPool } from "../../support/lb/policy.ts";
+import { sampleBalancer } from "../../support/lb/samples.ts";
+import { sampleSize, seeds } from "../../support/seeds.ts";
 
 /* A departed member stays listed for a day, while other members reuse its address. */
 

@@ -1,5 +1,5 @@
 import { test } from "vitest";
-import { History } from "../../support/lb/history.js";
+import { History } from "../../support/lb/history.ts";
 import {
   createChaosProfile,
   createCommandProfile,
@@ -7,8 +7,8 @@ import {
   createUncertaintyProfile,
   gossipProfile,
   policyProfile,
-} from "../../support/lb/history-profiles.js";
-import { seeds } from "../../support/seeds.js";
+} from "../../support/lb/history-profiles.ts";
+import { seeds } from "../../support/seeds.ts";
 
 function withBothUpdateMethods(count: number) {
   return seeds(count).flatMap((seed) => [true, false].map((runtime) => ({ seed, runtime })));

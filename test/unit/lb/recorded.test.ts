@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { History } from "../../support/lb/history.js";
-import { createChaosProfile } from "../../support/lb/history-profiles.js";
-import type { VirtualBalancer } from "../../support/lb/virtual-balancer.js";
+import { History } from "../../support/lb/history.ts";
+import { createChaosProfile } from "../../support/lb/history-profiles.ts";
+import type { VirtualBalancer } from "../../support/lb/virtual-balancer.ts";
 
 /** Records the balancer's decisions and its changes to the file and the proxy, with timestamps. */
 function record(harness: VirtualBalancer): string[] {

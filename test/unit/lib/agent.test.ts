@@ -2,20 +2,20 @@ import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { launchEmbeddedAgent } from "../../../src/lib/embedded.js";
+import { launchEmbeddedAgent } from "../../../src/lib/embedded.ts";
 import {
   Agent,
   type AgentOptions,
   type ClusterEvent,
   OperatorError,
   RpcClient,
-} from "../../../src/lib/index.js";
-import { AgentLifecycle } from "../../../src/lib/lifecycle.js";
-import { getGossipAddress, startEmbeddedAgent } from "../../support/agent/embedded-agent.js";
-import { gossipPort } from "../../support/harness/agent-process.js";
-import { freshIp } from "../../support/harness/loopback.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { tempDir } from "../../support/temp-dir.js";
+} from "../../../src/lib/index.ts";
+import { AgentLifecycle } from "../../../src/lib/lifecycle.ts";
+import { getGossipAddress, startEmbeddedAgent } from "../../support/agent/embedded-agent.ts";
+import { gossipPort } from "../../support/harness/agent-process.ts";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 async function bindUdpSocket(ip: string): Promise<Socket> {
   const socket = createSocket("udp4");

@@ -1,8 +1,8 @@
 import { expect, onTestFinished, test } from "vitest";
-import { OperatorError, RpcClient } from "../../../src/lib/index.js";
-import { AgentLifecycle } from "../../../src/lib/lifecycle.js";
-import { startEmbeddedAgent } from "../../support/agent/embedded-agent.js";
-import { freshIp } from "../../support/harness/loopback.js";
+import { OperatorError, RpcClient } from "../../../src/lib/index.ts";
+import { AgentLifecycle } from "../../../src/lib/lifecycle.ts";
+import { startEmbeddedAgent } from "../../support/agent/embedded-agent.ts";
+import { freshIp } from "../../support/harness/loopback.ts";
 
 /** An agent or client as a plain JavaScript caller sees it. */
 // biome-ignore lint/suspicious/noExplicitAny: these tests pass arguments of the wrong type on purpose

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { estimateRtt } from "../../../src/lib/members.js";
+import { estimateRtt } from "../../../src/lib/members.ts";
 
 const origin = { vec: [0, 0], height: 0.001, adjustment: 0, error: 1 };
 const remote = { vec: [0.003, 0.004], height: 0.001, adjustment: 0.001, error: 1 };

@@ -5,10 +5,10 @@ import {
   withDefaultErrorCode,
   withErrorPrefixAsync,
   wrapOperatorError,
-} from "../../../src/base/errors.js";
-import { getErrnoCode } from "../../../src/base/system-errors.js";
-import { Agent, type AgentOptions, OperatorError, RpcClient } from "../../../src/lib/index.js";
-import { getRpcErrorCode } from "../../../src/rpc/errors.js";
+} from "../../../src/base/errors.ts";
+import { getErrnoCode } from "../../../src/base/system-errors.ts";
+import { Agent, type AgentOptions, OperatorError, RpcClient } from "../../../src/lib/index.ts";
+import { getRpcErrorCode } from "../../../src/rpc/errors.ts";
 
 async function start(options: AgentOptions = {}): Promise<Agent> {
   const agent = await Agent.start({ bind: "127.0.0.1:0", rpcAddr: "127.0.0.1:0", ...options });

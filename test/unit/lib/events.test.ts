@@ -7,10 +7,10 @@ import {
   OperatorError,
   type QueryEvent,
   type UserEvent,
-} from "../../../src/lib/index.js";
-import { ListenerRegistry } from "../../../src/lib/listener-registry.js";
-import { getGossipAddress, startEmbeddedAgent } from "../../support/agent/embedded-agent.js";
-import { eventually } from "../../support/harness/waiting.js";
+} from "../../../src/lib/index.ts";
+import { ListenerRegistry } from "../../../src/lib/listener-registry.ts";
+import { getGossipAddress, startEmbeddedAgent } from "../../support/agent/embedded-agent.ts";
+import { eventually } from "../../support/harness/waiting.ts";
 
 const createUserEvent = (name: string): UserEvent => ({
   type: "user",

@@ -1,9 +1,9 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { expect, test } from "vitest";
-import { startEmbeddedAgent } from "../../support/agent/embedded-agent.js";
-import { readCodeBlocks } from "../../support/docs/doc-pages.js";
-import { freshIp } from "../../support/harness/loopback.js";
+import { startEmbeddedAgent } from "../../support/agent/embedded-agent.ts";
+import { readCodeBlocks } from "../../support/docs/doc-pages.ts";
+import { freshIp } from "../../support/harness/loopback.ts";
 
 const [membersExample = "", clientExample = ""] = readCodeBlocks("docs/reference/library.md", "js");
 

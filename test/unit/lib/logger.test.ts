@@ -1,7 +1,7 @@
 import { pino } from "pino";
 import { expect, test } from "vitest";
-import type { AgentOptions } from "../../../src/lib/index.js";
-import { startEmbeddedAgent } from "../../support/agent/embedded-agent.js";
+import type { AgentOptions } from "../../../src/lib/index.ts";
+import { startEmbeddedAgent } from "../../support/agent/embedded-agent.ts";
 
 test("writes to the caller's pino logger, with its bindings and at its level", async () => {
   const records: object[] = [];

@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from "vitest";
-import { Agent, RpcClient } from "../../../src/lib/index.js";
+import { Agent, RpcClient } from "../../../src/lib/index.ts";
 
 test.for([
   { name: "Agent.start", call: () => Agent.start({ bind: "127.0.0.1:0" }) },

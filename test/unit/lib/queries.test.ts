@@ -5,10 +5,10 @@ import {
   OperatorError,
   type QueryReply,
   RpcClient,
-} from "../../../src/lib/index.js";
-import { getGossipAddress, startEmbeddedAgent } from "../../support/agent/embedded-agent.js";
-import { freshIp } from "../../support/harness/loopback.js";
-import { eventually } from "../../support/harness/waiting.js";
+} from "../../../src/lib/index.ts";
+import { getGossipAddress, startEmbeddedAgent } from "../../support/agent/embedded-agent.ts";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { eventually } from "../../support/harness/waiting.ts";
 
 async function collectReplies(replies: AsyncIterable<QueryReply>): Promise<string[]> {
   const lines: string[] = [];

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { iterateQueryReplies } from "../../../src/lib/conversions.js";
-import { OperatorError, type QueryReply } from "../../../src/lib/index.js";
-import type { RpcQueryReply } from "../../../src/rpc/api.js";
+import { iterateQueryReplies } from "../../../src/lib/conversions.ts";
+import { OperatorError, type QueryReply } from "../../../src/lib/index.ts";
+import type { RpcQueryReply } from "../../../src/rpc/api.ts";
 
 /** A fake query whose replies and completion the test controls. */
 class FakeQuery {

@@ -5,12 +5,12 @@ import {
   type QueryEvent,
   RpcClient,
   type UserEvent,
-} from "../../../src/lib/index.js";
-import { getGossipAddress, startEmbeddedAgent } from "../../support/agent/embedded-agent.js";
-import { freshIp } from "../../support/harness/loopback.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { createMember } from "../../support/members.js";
-import { TestRpcServer } from "../../support/rpc/test-server.js";
+} from "../../../src/lib/index.ts";
+import { getGossipAddress, startEmbeddedAgent } from "../../support/agent/embedded-agent.ts";
+import { freshIp } from "../../support/harness/loopback.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { createMember } from "../../support/members.ts";
+import { TestRpcServer } from "../../support/rpc/test-server.ts";
 
 async function connect(port: number, authKey?: string): Promise<RpcClient> {
   const client = await RpcClient.connect({ address: `127.0.0.1:${port}`, authKey });

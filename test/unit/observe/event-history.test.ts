@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import type { AgentEvent } from "../../../src/observe/agent-event.js";
-import { EventHistory } from "../../../src/observe/event-history.js";
+import type { AgentEvent } from "../../../src/observe/agent-event.ts";
+import { EventHistory } from "../../../src/observe/event-history.ts";
 
 function handlerEvent(event: string, failure?: string): AgentEvent {
   return { kind: "handler", run: 1, script: "a", event, nodes: [], count: 0, took: 1, failure };

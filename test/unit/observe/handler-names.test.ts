@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { createHandlerNamer } from "../../../src/observe/handler-names.js";
+import { createHandlerNamer } from "../../../src/observe/handler-names.ts";
 
 test.for([
   { specs: ["*=sh a.sh", "*=python3 b.py"], expected: ["sh", "python3"] },

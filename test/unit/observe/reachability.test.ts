@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { classifySocketError } from "../../../src/observe/reachability.js";
+import { classifySocketError } from "../../../src/observe/reachability.ts";
 
 test.for([
   { code: "ECONNREFUSED", reached: "refused" },

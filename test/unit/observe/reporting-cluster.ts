@@ -1,20 +1,20 @@
-import { handleMemberHistoryQuery } from "../../../src/agent/queries/why-query.js";
-import { formatAddress } from "../../../src/base/cluster/address.js";
-import type { Millis } from "../../../src/base/units.js";
-import type { AgentEvent } from "../../../src/observe/agent-event.js";
-import { EventHistory } from "../../../src/observe/event-history.js";
-import { type Diagnosis, ExplanationFormatter } from "../../../src/observe/why/diagnosis.js";
-import { explainMemberHistory, type MemberExplanation } from "../../../src/observe/why/explain.js";
-import type { MemberReport } from "../../../src/observe/why/member-report.js";
+import { handleMemberHistoryQuery } from "../../../src/agent/queries/why-query.ts";
+import { formatAddress } from "../../../src/base/cluster/address.ts";
+import type { Millis } from "../../../src/base/units.ts";
+import type { AgentEvent } from "../../../src/observe/agent-event.ts";
+import { EventHistory } from "../../../src/observe/event-history.ts";
+import { type Diagnosis, ExplanationFormatter } from "../../../src/observe/why/diagnosis.ts";
+import { explainMemberHistory, type MemberExplanation } from "../../../src/observe/why/explain.ts";
+import type { MemberReport } from "../../../src/observe/why/member-report.ts";
 import {
   buildMemberReport,
   parseWhyResponse,
   whyCompressionDictionary,
-} from "../../../src/observe/why/response.js";
-import type { WhyReportItem } from "../../../src/observe/why/select-report-items.js";
-import { decompressJson } from "../../../src/rpc/compressed-json.js";
-import { encodeText } from "../../../src/wire/text.js";
-import { type ClusterNode, SerfCluster } from "../../support/cluster/serf-cluster.js";
+} from "../../../src/observe/why/response.ts";
+import type { WhyReportItem } from "../../../src/observe/why/select-report-items.ts";
+import { decompressJson } from "../../../src/rpc/compressed-json.ts";
+import { encodeText } from "../../../src/wire/text.ts";
+import { type ClusterNode, SerfCluster } from "../../support/cluster/serf-cluster.ts";
 
 const dictionary = encodeText(whyCompressionDictionary);
 

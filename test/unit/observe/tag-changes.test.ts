@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { describeTagChanges } from "../../../src/observe/tag-changes.js";
+import { describeTagChanges } from "../../../src/observe/tag-changes.ts";
 
 const toTags = (tags: object) => new Map(Object.entries(tags));
 

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { suggestJoinCommand, suggestWhyCommand } from "../../../src/page/commands.js";
+import { suggestJoinCommand, suggestWhyCommand } from "../../../src/page/commands.tsx";
 
 const agent = {
   name: "edge-1",

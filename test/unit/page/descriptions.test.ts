@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import type { AgentEvent } from "../../../src/observe/agent-event.js";
-import { describeAgentEvent, sentenceToPlainText } from "../../../src/page/descriptions.js";
+import type { AgentEvent } from "../../../src/observe/agent-event.ts";
+import { describeAgentEvent, sentenceToPlainText } from "../../../src/page/descriptions.ts";
 
 const lost = {
   kind: "probe",

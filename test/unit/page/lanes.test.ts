@@ -5,9 +5,9 @@ import {
   chooseCellLayout,
   findGroupingTags,
   groupMembersByTag,
-} from "../../../src/page/lanes.js";
-import { createMemberInfo } from "../../support/members.js";
-import { manyMembers } from "../../support/page/page-fixtures.js";
+} from "../../../src/page/lanes.ts";
+import { createMemberInfo } from "../../support/members.ts";
+import { manyMembers } from "../../support/page/page-fixtures.ts";
 
 test("sorts members by name in natural order", () => {
   const members = ["web-10", "web-2", "db-1"].map((name) => createMemberInfo(name));

@@ -1,18 +1,18 @@
 import { describe, expect, test } from "vitest";
-import type { MemberInfo } from "../../../src/observe/member-info.js";
+import type { MemberInfo } from "../../../src/observe/member-info.ts";
 import {
   createSearchFilter,
   formatTagTerm,
   isSearchActive,
-} from "../../../src/page/member-search.js";
+} from "../../../src/page/member-search.ts";
 import {
   type DisplayMember,
   type DisplayStatus,
   getDisplayStatus,
   type SortColumn,
   sortMembers,
-} from "../../../src/page/members.js";
-import { createMemberInfo } from "../../support/members.js";
+} from "../../../src/page/members.ts";
+import { createMemberInfo } from "../../support/members.ts";
 
 const members: readonly MemberInfo[] = [
   createMemberInfo("web-10", { tags: { role: "web", dc: "east" }, lastRttMillis: 3 }),

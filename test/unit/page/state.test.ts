@@ -1,15 +1,15 @@
 import { expect, test } from "vitest";
-import type { AgentEvent } from "../../../src/observe/agent-event.js";
-import type { MemberInfo } from "../../../src/observe/member-info.js";
-import type { HistoryEntryJson } from "../../../src/observe/server-sent-events.js";
+import type { AgentEvent } from "../../../src/observe/agent-event.ts";
+import type { MemberInfo } from "../../../src/observe/member-info.ts";
+import type { HistoryEntryJson } from "../../../src/observe/server-sent-events.ts";
 import {
   applyHistoryEntries,
   applyMemberUpdates,
   applyStreamEvent,
   initialPageState,
   type PageState,
-} from "../../../src/page/state.js";
-import { createMemberInfo } from "../../support/members.js";
+} from "../../../src/page/state.ts";
+import { createMemberInfo } from "../../support/members.ts";
 
 type Update = (state: PageState) => PageState;
 

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
-import { getAttemptTimeouts } from "../../../src/rotation/check-timeouts.js";
-import type { HealthCheckTarget } from "../../../src/rotation/policy/decision.js";
-import { sampleBalancer } from "../../support/lb/samples.js";
-import { VirtualBalancer } from "../../support/lb/virtual-balancer.js";
+import { getAttemptTimeouts } from "../../../src/rotation/check-timeouts.ts";
+import type { HealthCheckTarget } from "../../../src/rotation/policy/decision.ts";
+import { sampleBalancer } from "../../support/lb/samples.ts";
+import { VirtualBalancer } from "../../support/lb/virtual-balancer.ts";
 
 const explicitProbe = { path: "/", timeout: 200, tries: 2 };
 const probe = { ...explicitProbe, hasDefaultTimeout: true };

@@ -3,10 +3,10 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { type AddressInfo, createServer as createTcpServer, type Socket } from "node:net";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { runHealthCheck } from "../../../src/rotation/health-check.js";
-import type { HealthCheckTarget } from "../../../src/rotation/policy/decision.js";
-import { HealthChecker } from "../../../src/rotation/reconciler/health-checker.js";
-import { VirtualHost } from "../../support/lb/virtual-host.js";
+import { runHealthCheck } from "../../../src/rotation/health-check.ts";
+import type { HealthCheckTarget } from "../../../src/rotation/policy/decision.ts";
+import { HealthChecker } from "../../../src/rotation/reconciler/health-checker.ts";
+import { VirtualHost } from "../../support/lb/virtual-host.ts";
 
 const probe = { path: undefined, timeout: 200, tries: 3 };
 

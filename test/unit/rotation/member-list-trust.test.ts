@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { decodeLbConfig } from "../../../src/rotation/config/config-file.js";
-import { findMemberListProblem } from "../../../src/rotation/member-list-trust.js";
-import type { LbMember } from "../../../src/rotation/model/membership-view.js";
-import { createLbMember } from "../../support/members.js";
+import { decodeLbConfig } from "../../../src/rotation/config/config-file.ts";
+import { findMemberListProblem } from "../../../src/rotation/member-list-trust.ts";
+import type { LbMember } from "../../../src/rotation/model/membership-view.ts";
+import { createLbMember } from "../../support/members.ts";
 
 interface Case {
   readonly title: string;

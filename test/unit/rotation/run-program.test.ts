@@ -1,10 +1,10 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { runProgram } from "../../../src/rotation/run-program.js";
-import { hasExited } from "../../support/handlers/handler-scripts.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { tempDir } from "../../support/temp-dir.js";
+import { runProgram } from "../../../src/rotation/run-program.ts";
+import { hasExited } from "../../support/handlers/handler-scripts.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 const options = { timeout: 20_000 };
 const sh = (script: string, ...args: string[]): string[] => ["sh", "-c", script, "sh", ...args];

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { decodeLbConfig } from "../../../src/rotation/config/config-file.js";
-import type { LbMember } from "../../../src/rotation/model/membership-view.js";
-import { selectWatchedMembers } from "../../../src/rotation/watched-members.js";
-import { createLbMember } from "../../support/members.js";
+import { decodeLbConfig } from "../../../src/rotation/config/config-file.ts";
+import type { LbMember } from "../../../src/rotation/model/membership-view.ts";
+import { selectWatchedMembers } from "../../../src/rotation/watched-members.ts";
+import { createLbMember } from "../../support/members.ts";
 
 const member = (name: string, role: string, status: LbMember["status"] = "alive"): LbMember =>
   createLbMember(name, { status, tags: { role } });

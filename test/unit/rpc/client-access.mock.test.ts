@@ -1,9 +1,9 @@
 import { expect, onTestFinished, test, vi } from "vitest";
-import { RpcClient } from "../../../src/rpc/client.js";
-import { isAmbiguousUid } from "../../../src/system/processes/user-namespace.js";
-import { TestRpcServer } from "../../support/rpc/test-server.js";
+import { RpcClient } from "../../../src/rpc/client.ts";
+import { isAmbiguousUid } from "../../../src/system/processes/user-namespace.ts";
+import { TestRpcServer } from "../../support/rpc/test-server.ts";
 
-vi.mock("../../../src/system/processes/user-namespace.js");
+vi.mock("../../../src/system/processes/user-namespace.ts");
 
 test.runIf(process.platform === "linux")(
   "refuses key commands if the agent's own user ID stands for every unmapped user, and does not advise sudo",

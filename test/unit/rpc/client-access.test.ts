@@ -1,8 +1,8 @@
 import { describe, expect, onTestFinished, test } from "vitest";
-import { RpcClient } from "../../../src/rpc/client.js";
-import { TestRpcServer } from "../../support/rpc/test-server.js";
-import { fakeClientAddress } from "../../support/system/client-address.js";
-import { asUnprivilegedUser } from "../../support/system/ordinary-user.js";
+import { RpcClient } from "../../../src/rpc/client.ts";
+import { TestRpcServer } from "../../support/rpc/test-server.ts";
+import { fakeClientAddress } from "../../support/system/client-address.ts";
+import { asUnprivilegedUser } from "../../support/system/ordinary-user.ts";
 
 const keyRefusal = /only root and the agent's user can manage keys.*sudo.*rpc_auth/;
 

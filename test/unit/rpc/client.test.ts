@@ -1,14 +1,14 @@
 import { once } from "node:events";
 import { createServer, type Socket } from "node:net";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { OperatorError } from "../../../src/base/errors.js";
-import type { RpcEvent, RpcQueryParams, RpcQueryReply } from "../../../src/rpc/api.js";
-import { RpcClient, UnknownIntrospectionMethodError } from "../../../src/rpc/client.js";
-import type { RpcTimeouts } from "../../../src/rpc/connection.js";
-import { packMsgpackValues } from "../../../src/rpc/framing.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { createMember } from "../../support/members.js";
-import { TestRpcServer } from "../../support/rpc/test-server.js";
+import { OperatorError } from "../../../src/base/errors.ts";
+import type { RpcEvent, RpcQueryParams, RpcQueryReply } from "../../../src/rpc/api.ts";
+import { RpcClient, UnknownIntrospectionMethodError } from "../../../src/rpc/client.ts";
+import type { RpcTimeouts } from "../../../src/rpc/connection.ts";
+import { packMsgpackValues } from "../../../src/rpc/framing.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { createMember } from "../../support/members.ts";
+import { TestRpcServer } from "../../support/rpc/test-server.ts";
 
 const shortTimeouts: RpcTimeouts = { connect: 5_000, answer: 40, cluster: 40 };
 

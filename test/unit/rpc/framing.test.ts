@@ -1,6 +1,6 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { FramingError, MsgpackStreamReader, packMsgpackValues } from "../../../src/rpc/framing.js";
+import { FramingError, MsgpackStreamReader, packMsgpackValues } from "../../../src/rpc/framing.ts";
 
 function readAll(reader: MsgpackStreamReader): unknown[] {
   const values: unknown[] = [];

@@ -1,8 +1,8 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { packMsgpackValues } from "../../../src/rpc/framing.js";
-import { ok } from "../../support/rpc/raw-client.js";
-import { TestRpcServer } from "../../support/rpc/test-server.js";
+import { packMsgpackValues } from "../../../src/rpc/framing.ts";
+import { ok } from "../../support/rpc/raw-client.ts";
+import { TestRpcServer } from "../../support/rpc/test-server.ts";
 
 const handshake = packMsgpackValues({ Command: "handshake", Seq: 1 }, { Version: 1 });
 

@@ -1,9 +1,9 @@
 import { once } from "node:events";
 import { connect, type Done, type NodeSerf } from "node-serf";
 import { expect, onTestFinished, test } from "vitest";
-import { eventually } from "../../support/harness/waiting.js";
-import { createMember } from "../../support/members.js";
-import { TestRpcServer } from "../../support/rpc/test-server.js";
+import { eventually } from "../../support/harness/waiting.ts";
+import { createMember } from "../../support/members.ts";
+import { TestRpcServer } from "../../support/rpc/test-server.ts";
 
 async function connectClient(port: number): Promise<NodeSerf> {
   const serf = await new Promise<NodeSerf>((resolve, reject) => {

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import type { RpcQueryRecord } from "../../../src/rpc/api.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { ok, type PlainValue, type RawRpcClient } from "../../support/rpc/raw-client.js";
-import { TestRpcServer } from "../../support/rpc/test-server.js";
+import type { RpcQueryRecord } from "../../../src/rpc/api.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { ok, type PlainValue, type RawRpcClient } from "../../support/rpc/raw-client.ts";
+import { TestRpcServer } from "../../support/rpc/test-server.ts";
 
 const ack = (from: string): RpcQueryRecord => ({ kind: "ack", from });
 const response = (from: string, text: string): RpcQueryRecord => {

@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
-import type { RpcQueryParams, RpcQueryRecord, RpcQueryReply } from "../../../src/rpc/api.js";
+import type { RpcQueryParams, RpcQueryRecord, RpcQueryReply } from "../../../src/rpc/api.ts";
 import {
   collectQueryResponses,
   queryInProcess,
   queryMembers,
-} from "../../../src/rpc/query-members.js";
+} from "../../../src/rpc/query-members.ts";
 
 const ack = (from: string): RpcQueryRecord => ({ kind: "ack", from });
 const response = (from: string): RpcQueryRecord => ({

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { eventually } from "../../support/harness/waiting.js";
-import { createMember } from "../../support/members.js";
-import { ok, type PlainValue } from "../../support/rpc/raw-client.js";
-import { TestRpcServer } from "../../support/rpc/test-server.js";
+import { eventually } from "../../support/harness/waiting.ts";
+import { createMember } from "../../support/members.ts";
+import { ok, type PlainValue } from "../../support/rpc/raw-client.ts";
+import { TestRpcServer } from "../../support/rpc/test-server.ts";
 
 const error = (Seq: number, text: string): PlainValue => ({ Error: text, Seq });
 

@@ -1,15 +1,15 @@
 import { once } from "node:events";
 import { createServer, type Socket } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import type { KeyReport } from "../../../src/base/cluster/key-report.js";
-import type { Member } from "../../../src/base/cluster/member.js";
-import { runCommandLine } from "../../../src/cli/main.js";
-import type { RpcCoordinate, RpcQueryRecord, RpcStats } from "../../../src/rpc/api.js";
-import { MsgpackStreamReader, packMsgpackValues } from "../../../src/rpc/framing.js";
+import type { KeyReport } from "../../../src/base/cluster/key-report.ts";
+import type { Member } from "../../../src/base/cluster/member.ts";
+import { runCommandLine } from "../../../src/cli/main.ts";
+import type { RpcCoordinate, RpcQueryRecord, RpcStats } from "../../../src/rpc/api.ts";
+import { MsgpackStreamReader, packMsgpackValues } from "../../../src/rpc/framing.ts";
 import vectors from "../../fixtures/vectors/rpc.json" with { type: "json" };
-import { FakeTerminal } from "../../support/cli/fake-terminal.js";
-import type { ScriptedApi } from "../../support/rpc/scripted-api.js";
-import { TestRpcServer } from "../../support/rpc/test-server.js";
+import { FakeTerminal } from "../../support/cli/fake-terminal.ts";
+import type { ScriptedApi } from "../../support/rpc/scripted-api.ts";
+import { TestRpcServer } from "../../support/rpc/test-server.ts";
 
 interface Vector {
   readonly command: string;

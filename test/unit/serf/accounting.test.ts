@@ -1,17 +1,17 @@
 import { describe, expect, test } from "vitest";
-import { serfDefaults } from "../../../src/serf/config.js";
-import { SerfCounters } from "../../../src/serf/counters.js";
-import { recordDroppedMessage } from "../../../src/serf/dedup-buffer.js";
-import { createVersionVector, toSerfMember } from "../../../src/serf/membership-record.js";
-import { SerfDelegate } from "../../../src/serf/serf-delegate.js";
-import { encodeSerfMessage } from "../../../src/wire/serf-codec.js";
-import { makeQueryParams, QueryRecorder } from "../../support/cluster/query-recorder.js";
-import { createTestSerfContext } from "../../support/cluster/serf-context.js";
-import { peerAddress, remoteState, SerfHarness } from "../../support/cluster/serf-harness.js";
-import { noBytes } from "../../support/cluster/swim-host.js";
-import { createSerfPeer, createSwimPeer } from "../../support/members.js";
-import { RecordedMeter } from "../../support/metrics/recorded-meter.js";
-import { RecordedLog } from "../../support/recorded-log.js";
+import { serfDefaults } from "../../../src/serf/config.ts";
+import { SerfCounters } from "../../../src/serf/counters.ts";
+import { recordDroppedMessage } from "../../../src/serf/dedup-buffer.ts";
+import { createVersionVector, toSerfMember } from "../../../src/serf/membership-record.ts";
+import { SerfDelegate } from "../../../src/serf/serf-delegate.ts";
+import { encodeSerfMessage } from "../../../src/wire/serf-codec.ts";
+import { makeQueryParams, QueryRecorder } from "../../support/cluster/query-recorder.ts";
+import { createTestSerfContext } from "../../support/cluster/serf-context.ts";
+import { peerAddress, remoteState, SerfHarness } from "../../support/cluster/serf-harness.ts";
+import { noBytes } from "../../support/cluster/swim-host.ts";
+import { createSerfPeer, createSwimPeer } from "../../support/members.ts";
+import { RecordedMeter } from "../../support/metrics/recorded-meter.ts";
+import { RecordedLog } from "../../support/recorded-log.ts";
 
 test("starts every counter at zero", () => {
   expect(new Set(Object.values(new SerfCounters()))).toEqual(new Set([0]));

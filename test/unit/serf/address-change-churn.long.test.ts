@@ -1,9 +1,9 @@
 import { afterAll, describe, expect, test } from "vitest";
-import { formatAddress } from "../../../src/base/cluster/address.js";
-import { randomIntBelow, SeededRandom } from "../../../src/base/random.js";
-import { type Millis, seconds } from "../../../src/base/units.js";
-import { type ClusterNode, SerfCluster } from "../../support/cluster/serf-cluster.js";
-import { seeds } from "../../support/seeds.js";
+import { formatAddress } from "../../../src/base/cluster/address.ts";
+import { randomIntBelow, SeededRandom } from "../../../src/base/random.ts";
+import { type Millis, seconds } from "../../../src/base/units.ts";
+import { type ClusterNode, SerfCluster } from "../../support/cluster/serf-cluster.ts";
+import { seeds } from "../../support/seeds.ts";
 
 const roundsPerSeed = 10;
 

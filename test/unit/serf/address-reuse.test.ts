@@ -1,17 +1,17 @@
 import { expect, test } from "vitest";
-import { minutes, seconds } from "../../../src/base/units.js";
-import { Keyring } from "../../../src/wire/keyring.js";
+import { minutes, seconds } from "../../../src/base/units.ts";
+import { Keyring } from "../../../src/wire/keyring.ts";
 import {
   type ClusterNode,
   emptySnapshot,
   SerfCluster,
-} from "../../support/cluster/serf-cluster.js";
+} from "../../support/cluster/serf-cluster.ts";
 import {
   address,
   makeAliveMessage,
   noBytes,
   SwimHarness,
-} from "../../support/cluster/swim-host.js";
+} from "../../support/cluster/swim-host.ts";
 
 /** Starts three production nodes, kills the third, and gives its address to a staging node. */
 function reuseAddress(seed: number) {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { SerfCluster } from "../../support/cluster/serf-cluster.js";
+import { SerfCluster } from "../../support/cluster/serf-cluster.ts";
 
 test.for([3, 4])(
   "an event and a tag change that are sent into a 100 ms outage reach all %i members",

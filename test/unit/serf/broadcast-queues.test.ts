@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
-import { BroadcastQueues } from "../../../src/serf/broadcast-queues.js";
-import { SerfCounters } from "../../../src/serf/counters.js";
-import type { MemberTable } from "../../../src/swim/members/member-table.js";
-import { Keyring } from "../../../src/wire/keyring.js";
-import { createTestSerfContext } from "../../support/cluster/serf-context.js";
-import { RecordedLog } from "../../support/recorded-log.js";
+import { BroadcastQueues } from "../../../src/serf/broadcast-queues.ts";
+import { SerfCounters } from "../../../src/serf/counters.ts";
+import type { MemberTable } from "../../../src/swim/members/member-table.ts";
+import { Keyring } from "../../../src/wire/keyring.ts";
+import { createTestSerfContext } from "../../support/cluster/serf-context.ts";
+import { RecordedLog } from "../../support/recorded-log.ts";
 
 class Fixture {
   readonly log = new RecordedLog();

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { seconds } from "../../../src/base/units.js";
-import { type ClusterNode, SerfCluster } from "../../support/cluster/serf-cluster.js";
+import { seconds } from "../../../src/base/units.ts";
+import { type ClusterNode, SerfCluster } from "../../support/cluster/serf-cluster.ts";
 
 /** Starts a cluster in which node `a` counts its `onMembersChanged` callbacks. */
 function startObservedCluster(names: readonly string[]) {

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { TimerQueue } from "../../../src/base/time/timers.js";
-import { CoalesceWindow } from "../../../src/serf/member-event-coalescer.js";
+import { TimerQueue } from "../../../src/base/time/timers.ts";
+import { CoalesceWindow } from "../../../src/serf/member-event-coalescer.ts";
 
 /**
  * Returns the flush times for changes at `times`. The default periods are 3 s in total and 1 s of

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
-import { seconds } from "../../../src/base/units.js";
-import { type ClusterNode, SerfCluster } from "../../support/cluster/serf-cluster.js";
-import { sampleSeeds } from "../../support/seeds.js";
+import { seconds } from "../../../src/base/units.ts";
+import { type ClusterNode, SerfCluster } from "../../support/cluster/serf-cluster.ts";
+import { sampleSeeds } from "../../support/seeds.ts";
 
 /**
  * Makes the nodes leave `stagger` ms apart. Returns how long each leave took and the warnings

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { seconds } from "../../../src/base/units.js";
-import { validateNodeName } from "../../../src/swim/members/member.js";
-import { type ClusterNode, SerfCluster } from "../../support/cluster/serf-cluster.js";
-import { peerAddress, SerfHarness } from "../../support/cluster/serf-harness.js";
+import { seconds } from "../../../src/base/units.ts";
+import { validateNodeName } from "../../../src/swim/members/member.ts";
+import { type ClusterNode, SerfCluster } from "../../support/cluster/serf-cluster.ts";
+import { peerAddress, SerfHarness } from "../../support/cluster/serf-harness.ts";
 
 test("neither sends nor processes coordinates if they are disabled", () => {
   const local = new SerfHarness({ coordinates: false });

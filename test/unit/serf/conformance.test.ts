@@ -1,16 +1,16 @@
 import { describe, expect, test } from "vitest";
-import { seconds } from "../../../src/base/units.js";
-import { LamportClock } from "../../../src/serf/lamport-clock.js";
-import { replaySnapshot } from "../../../src/serf/snapshot/snapshot-replay.js";
-import { encodeQueryFilter, encodeSerfMessage } from "../../../src/wire/serf-codec.js";
-import type { QueryMessage, SerfMessage } from "../../../src/wire/serf-messages.js";
-import { startRecordedQuery } from "../../support/cluster/query-recorder.js";
+import { seconds } from "../../../src/base/units.ts";
+import { LamportClock } from "../../../src/serf/lamport-clock.ts";
+import { replaySnapshot } from "../../../src/serf/snapshot/snapshot-replay.ts";
+import { encodeQueryFilter, encodeSerfMessage } from "../../../src/wire/serf-codec.ts";
+import type { QueryMessage, SerfMessage } from "../../../src/wire/serf-messages.ts";
+import { startRecordedQuery } from "../../support/cluster/query-recorder.ts";
 import {
   type ClusterNode,
   emptySnapshot,
   SerfCluster,
-} from "../../support/cluster/serf-cluster.js";
-import { peerAddress, remoteState, SerfHarness } from "../../support/cluster/serf-harness.js";
+} from "../../support/cluster/serf-cluster.ts";
+import { peerAddress, remoteState, SerfHarness } from "../../support/cluster/serf-harness.ts";
 
 const hex = (bytes: Uint8Array | undefined): string => Buffer.from(bytes ?? []).toString("hex");
 const text = (value: string): Uint8Array => Uint8Array.from(Buffer.from(value));

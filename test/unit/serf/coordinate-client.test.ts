@@ -1,14 +1,14 @@
 import { readFileSync } from "node:fs";
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { estimateRttNanos } from "../../../src/base/cluster/coordinate-distance.js";
-import { SeededRandom } from "../../../src/base/random.js";
+import { estimateRttNanos } from "../../../src/base/cluster/coordinate-distance.ts";
+import { SeededRandom } from "../../../src/base/random.ts";
 import {
   type Coordinate,
   CoordinateClient,
   createInitialCoordinate,
   isValidCoordinate,
-} from "../../../src/serf/coordinate.js";
+} from "../../../src/serf/coordinate.ts";
 
 interface RecordedCoordinate {
   readonly Vec: number[];

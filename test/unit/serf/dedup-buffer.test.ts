@@ -1,7 +1,7 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { DedupBuffer, type DedupResult } from "../../../src/serf/dedup-buffer.js";
-import { LamportClock } from "../../../src/serf/lamport-clock.js";
+import { DedupBuffer, type DedupResult } from "../../../src/serf/dedup-buffer.ts";
+import { LamportClock } from "../../../src/serf/lamport-clock.ts";
 
 function setupBuffer({ length = 8, capacity = 1_000 } = {}) {
   const clock = new LamportClock();

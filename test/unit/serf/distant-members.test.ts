@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { type NodeOptions, SerfCluster } from "../../support/cluster/serf-cluster.js";
+import { type NodeOptions, SerfCluster } from "../../support/cluster/serf-cluster.ts";
 
 const roundTrip = 600;
 

@@ -2,11 +2,11 @@ import { expect, test } from "vitest";
 import {
   encryptionNotEnforcedMessage,
   type KeyReport,
-} from "../../../src/base/cluster/key-report.js";
-import { openPacket, sealPacket } from "../../../src/wire/envelope.js";
-import { AuthenticationError } from "../../../src/wire/errors.js";
-import { Keyring } from "../../../src/wire/keyring.js";
-import { SerfCluster } from "../../support/cluster/serf-cluster.js";
+} from "../../../src/base/cluster/key-report.ts";
+import { openPacket, sealPacket } from "../../../src/wire/envelope.ts";
+import { AuthenticationError } from "../../../src/wire/errors.ts";
+import { Keyring } from "../../../src/wire/keyring.ts";
+import { SerfCluster } from "../../support/cluster/serf-cluster.ts";
 
 const [key, otherKey] = [1, 2].map((byte) => new Uint8Array(16).fill(byte));
 

@@ -1,5 +1,5 @@
 import { expect, test, vi } from "vitest";
-import { emptySnapshot, SerfCluster } from "../../support/cluster/serf-cluster.js";
+import { emptySnapshot, SerfCluster } from "../../support/cluster/serf-cluster.ts";
 
 test.for(["seed", "snapshot member"])(
   "reaching its own address is not reported while a slow %s is being tried",

@@ -1,9 +1,9 @@
 import { readFileSync } from "node:fs";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { encodeSerfMessage } from "../../../src/wire/serf-codec.js";
-import type { SerfMessage } from "../../../src/wire/serf-messages.js";
-import { SerfHarness } from "../../support/cluster/serf-harness.js";
+import { encodeSerfMessage } from "../../../src/wire/serf-codec.ts";
+import type { SerfMessage } from "../../../src/wire/serf-messages.ts";
+import { SerfHarness } from "../../support/cluster/serf-harness.ts";
 
 const vectors = JSON.parse(
   readFileSync(new URL("../../fixtures/vectors/messages.json", import.meta.url), "utf8"),

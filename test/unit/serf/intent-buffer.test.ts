@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { minutes } from "../../../src/base/units.js";
-import { IntentBuffer } from "../../../src/serf/intent-buffer.js";
+import { minutes } from "../../../src/base/units.ts";
+import { IntentBuffer } from "../../../src/serf/intent-buffer.ts";
 
 const timeout = minutes(5);
 

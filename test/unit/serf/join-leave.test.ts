@@ -1,10 +1,10 @@
 import { describe, expect, test, vi } from "vitest";
-import { seconds } from "../../../src/base/units.js";
-import { broadcastLeave, joinCluster } from "../../../src/serf/join-leave.js";
-import { emptySnapshot, type NodeOptions } from "../../support/cluster/serf-cluster.js";
-import { createTestSerfContext, runTimers } from "../../support/cluster/serf-context.js";
-import { remoteState, SerfHarness } from "../../support/cluster/serf-harness.js";
-import { noBytes } from "../../support/cluster/swim-host.js";
+import { seconds } from "../../../src/base/units.ts";
+import { broadcastLeave, joinCluster } from "../../../src/serf/join-leave.ts";
+import { emptySnapshot, type NodeOptions } from "../../support/cluster/serf-cluster.ts";
+import { createTestSerfContext, runTimers } from "../../support/cluster/serf-context.ts";
+import { remoteState, SerfHarness } from "../../support/cluster/serf-harness.ts";
+import { noBytes } from "../../support/cluster/swim-host.ts";
 
 function startWithPeer(options: NodeOptions = {}): SerfHarness {
   const local = new SerfHarness(options);

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { LamportClock, nextLamportTime } from "../../../src/serf/lamport-clock.js";
+import { LamportClock, nextLamportTime } from "../../../src/serf/lamport-clock.ts";
 
 test("starts at 1 and advances when it witnesses its own time", () => {
   const clock = new LamportClock();

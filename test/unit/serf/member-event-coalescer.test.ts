@@ -1,10 +1,10 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { formatAddress } from "../../../src/base/cluster/address.js";
-import type { Member, MemberEventKind } from "../../../src/base/cluster/member.js";
-import type { MemberEvent } from "../../../src/serf/events.js";
-import { createTestSerfContext, runTimers } from "../../support/cluster/serf-context.js";
-import { createSerfPeer } from "../../support/members.js";
+import { formatAddress } from "../../../src/base/cluster/address.ts";
+import type { Member, MemberEventKind } from "../../../src/base/cluster/member.ts";
+import type { MemberEvent } from "../../../src/serf/events.ts";
+import { createTestSerfContext, runTimers } from "../../support/cluster/serf-context.ts";
+import { createSerfPeer } from "../../support/members.ts";
 
 class Fixture {
   readonly events: MemberEvent[] = [];

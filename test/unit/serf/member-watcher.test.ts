@@ -1,12 +1,12 @@
 import { describe, expect, test } from "vitest";
-import { type Millis, minutes, seconds } from "../../../src/base/units.js";
+import { type Millis, minutes, seconds } from "../../../src/base/units.ts";
 import {
   type ClusterNode,
   type ClusterOptions,
   type NodeOptions,
   SerfCluster,
-} from "../../support/cluster/serf-cluster.js";
-import { sampleSeeds } from "../../support/seeds.js";
+} from "../../support/cluster/serf-cluster.ts";
+import { sampleSeeds } from "../../support/seeds.ts";
 
 const names = ["lb", "web1", "web2", "web3", "web4"];
 

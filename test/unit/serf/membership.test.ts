@@ -1,14 +1,14 @@
 import { expect, test } from "vitest";
-import type { MemberStatus } from "../../../src/base/cluster/member.js";
-import { TimerQueue } from "../../../src/base/time/timers.js";
-import { hours, minutes, seconds } from "../../../src/base/units.js";
-import { SerfCounters } from "../../../src/serf/counters.js";
-import { LamportClock } from "../../../src/serf/lamport-clock.js";
-import { Membership } from "../../../src/serf/membership.js";
-import type { DepartureCause } from "../../../src/swim/host.js";
-import { createTestSerfContext } from "../../support/cluster/serf-context.js";
-import { createSwimPeer } from "../../support/members.js";
-import { RecordedLog } from "../../support/recorded-log.js";
+import type { MemberStatus } from "../../../src/base/cluster/member.ts";
+import { TimerQueue } from "../../../src/base/time/timers.ts";
+import { hours, minutes, seconds } from "../../../src/base/units.ts";
+import { SerfCounters } from "../../../src/serf/counters.ts";
+import { LamportClock } from "../../../src/serf/lamport-clock.ts";
+import { Membership } from "../../../src/serf/membership.ts";
+import type { DepartureCause } from "../../../src/swim/host.ts";
+import { createTestSerfContext } from "../../support/cluster/serf-context.ts";
+import { createSwimPeer } from "../../support/members.ts";
+import { RecordedLog } from "../../support/recorded-log.ts";
 
 class Fixture {
   readonly timers = new TimerQueue();

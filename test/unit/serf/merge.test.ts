@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import type { UserEvent } from "../../../src/serf/events.js";
-import { emptySnapshot, SerfCluster } from "../../support/cluster/serf-cluster.js";
-import { peerAddress, remoteState, SerfHarness } from "../../support/cluster/serf-harness.js";
+import type { UserEvent } from "../../../src/serf/events.ts";
+import { emptySnapshot, SerfCluster } from "../../support/cluster/serf-cluster.ts";
+import { peerAddress, remoteState, SerfHarness } from "../../support/cluster/serf-harness.ts";
 
 test("sends the local clocks, status times and left members in a push/pull", () => {
   const local = new SerfHarness();

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { encodeSerfMessage } from "../../../src/wire/serf-codec.js";
-import { SerfHarness } from "../../support/cluster/serf-harness.js";
-import { RecordedMeter } from "../../support/metrics/recorded-meter.js";
+import { encodeSerfMessage } from "../../../src/wire/serf-codec.ts";
+import { SerfHarness } from "../../support/cluster/serf-harness.ts";
+import { RecordedMeter } from "../../support/metrics/recorded-meter.ts";
 
 const payload = new Uint8Array(3);
 

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
-import { formatAddress } from "../../../src/base/cluster/address.js";
-import { minutes, seconds } from "../../../src/base/units.js";
-import { type ClusterNode, SerfCluster } from "../../support/cluster/serf-cluster.js";
-import { seeds } from "../../support/seeds.js";
+import { formatAddress } from "../../../src/base/cluster/address.ts";
+import { minutes, seconds } from "../../../src/base/units.ts";
+import { type ClusterNode, SerfCluster } from "../../support/cluster/serf-cluster.ts";
+import { seeds } from "../../support/seeds.ts";
 
 /** Starts a stable cluster that contains `elder`, and clears the events emitted so far. */
 function startClusterWithOwner(options: { others: number; seed?: number; loss?: number }): {

@@ -3,8 +3,8 @@ import {
   countConflictVotes,
   decideNameConflict,
   winsNameConflictTie,
-} from "../../../src/serf/name-conflict-resolver.js";
-import { address } from "../../support/cluster/swim-host.js";
+} from "../../../src/serf/name-conflict-resolver.ts";
+import { address } from "../../support/cluster/swim-host.ts";
 
 const local = address("10.0.0.1:7946");
 const remote = address("10.0.0.2:7946");

@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
-import { seconds } from "../../../src/base/units.js";
-import { Keyring } from "../../../src/wire/keyring.js";
-import { respondToQueries, startRecordedQuery } from "../../support/cluster/query-recorder.js";
+import { seconds } from "../../../src/base/units.ts";
+import { Keyring } from "../../../src/wire/keyring.ts";
+import { respondToQueries, startRecordedQuery } from "../../support/cluster/query-recorder.ts";
 import {
   type ClusterNode,
   type NodeOptions,
   SerfCluster,
-} from "../../support/cluster/serf-cluster.js";
+} from "../../support/cluster/serf-cluster.ts";
 
 const highLimits = {
   userEventSizeLimit: 9_216,

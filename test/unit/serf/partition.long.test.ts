@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
-import { formatAddress } from "../../../src/base/cluster/address.js";
-import { hours, minutes, seconds } from "../../../src/base/units.js";
+import { formatAddress } from "../../../src/base/cluster/address.ts";
+import { hours, minutes, seconds } from "../../../src/base/units.ts";
 import {
   type ClusterNode,
   type NodeOptions,
   SerfCluster,
-} from "../../support/cluster/serf-cluster.js";
+} from "../../support/cluster/serf-cluster.ts";
 
 const names = ["n0", "n1", "n2", "n3", "n4", "n5", "n6", "n7", "n8", "n9"];
 const seeds = [1, 2];

@@ -1,13 +1,13 @@
 import { expect, test } from "vitest";
-import type { Address } from "../../../src/base/cluster/address.js";
-import { TimerQueue } from "../../../src/base/time/timers.js";
-import { hours, seconds } from "../../../src/base/units.js";
-import { Membership } from "../../../src/serf/membership.js";
-import { startReaper } from "../../../src/serf/reaper.js";
-import { decodeSerfMessage } from "../../../src/wire/serf-codec.js";
-import { createTestSerfContext } from "../../support/cluster/serf-context.js";
-import { createSwimPeer } from "../../support/members.js";
-import { RecordedLog } from "../../support/recorded-log.js";
+import type { Address } from "../../../src/base/cluster/address.ts";
+import { TimerQueue } from "../../../src/base/time/timers.ts";
+import { hours, seconds } from "../../../src/base/units.ts";
+import { Membership } from "../../../src/serf/membership.ts";
+import { startReaper } from "../../../src/serf/reaper.ts";
+import { decodeSerfMessage } from "../../../src/wire/serf-codec.ts";
+import { createTestSerfContext } from "../../support/cluster/serf-context.ts";
+import { createSwimPeer } from "../../support/members.ts";
+import { RecordedLog } from "../../support/recorded-log.ts";
 
 /**
  * Starts a reaper with `here` active and `failed` failed members. The random source always returns

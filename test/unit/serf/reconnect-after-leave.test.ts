@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
-import { hours, minutes, seconds } from "../../../src/base/units.js";
-import { emptySnapshot, SerfCluster } from "../../support/cluster/serf-cluster.js";
-import { sampleSize, seeds } from "../../support/seeds.js";
+import { hours, minutes, seconds } from "../../../src/base/units.ts";
+import { emptySnapshot, SerfCluster } from "../../support/cluster/serf-cluster.ts";
+import { sampleSize, seeds } from "../../support/seeds.ts";
 
 function leaveAndExit(cluster, node, kind) {
   node.serf.leave(cluster.now, () => {}, kind);

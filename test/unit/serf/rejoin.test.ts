@@ -1,17 +1,17 @@
 import { describe, expect, test } from "vitest";
-import { SeededRandom } from "../../../src/base/random.js";
-import { minutes, seconds } from "../../../src/base/units.js";
-import { startRejoin } from "../../../src/serf/rejoin.js";
-import type { SnapshotState } from "../../../src/serf/snapshot/snapshot.js";
+import { SeededRandom } from "../../../src/base/random.ts";
+import { minutes, seconds } from "../../../src/base/units.ts";
+import { startRejoin } from "../../../src/serf/rejoin.ts";
+import type { SnapshotState } from "../../../src/serf/snapshot/snapshot.ts";
 import {
   type ClusterNode,
   emptySnapshot,
   SerfCluster,
-} from "../../support/cluster/serf-cluster.js";
-import { createTestSerfContext, runTimers } from "../../support/cluster/serf-context.js";
-import { peerAddress } from "../../support/cluster/serf-harness.js";
-import { createSerfPeer } from "../../support/members.js";
-import { RecordedLog } from "../../support/recorded-log.js";
+} from "../../support/cluster/serf-cluster.ts";
+import { createTestSerfContext, runTimers } from "../../support/cluster/serf-context.ts";
+import { peerAddress } from "../../support/cluster/serf-harness.ts";
+import { createSerfPeer } from "../../support/members.ts";
+import { RecordedLog } from "../../support/recorded-log.ts";
 
 const address = (host: number) => ({ ip: Uint8Array.of(10, 0, 0, host), port: 7946 });
 

@@ -1,13 +1,13 @@
 import { describe, expect, test } from "vitest";
-import { formatAddress } from "../../../src/base/cluster/address.js";
-import { OperatorError } from "../../../src/base/errors.js";
-import { seconds } from "../../../src/base/units.js";
-import type { UserEvent } from "../../../src/serf/events.js";
-import { timingProfiles } from "../../../src/swim/config.js";
-import { encodeSerfMessage } from "../../../src/wire/serf-codec.js";
-import { type ClusterNode, SerfCluster } from "../../support/cluster/serf-cluster.js";
-import { SerfHarness } from "../../support/cluster/serf-harness.js";
-import { sampleSeeds, sampleSize } from "../../support/seeds.js";
+import { formatAddress } from "../../../src/base/cluster/address.ts";
+import { OperatorError } from "../../../src/base/errors.ts";
+import { seconds } from "../../../src/base/units.ts";
+import type { UserEvent } from "../../../src/serf/events.ts";
+import { timingProfiles } from "../../../src/swim/config.ts";
+import { encodeSerfMessage } from "../../../src/wire/serf-codec.ts";
+import { type ClusterNode, SerfCluster } from "../../support/cluster/serf-cluster.ts";
+import { SerfHarness } from "../../support/cluster/serf-harness.ts";
+import { sampleSeeds, sampleSize } from "../../support/seeds.ts";
 
 const text = (value: string): Uint8Array => Uint8Array.from(Buffer.from(value));
 

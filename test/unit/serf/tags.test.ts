@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { OperatorError } from "../../../src/base/errors.js";
-import { encodeLocalTags, tagsEqual } from "../../../src/serf/tags.js";
-import { decodeTags } from "../../../src/wire/serf-codec.js";
+import { OperatorError } from "../../../src/base/errors.ts";
+import { encodeLocalTags, tagsEqual } from "../../../src/serf/tags.ts";
+import { decodeTags } from "../../../src/wire/serf-codec.ts";
 
 /** The encoding adds 7 bytes: the magic byte, the map header, the key `k` and a raw16 header. */
 const longestValue = 512 - 7;

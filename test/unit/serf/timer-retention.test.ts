@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
-import { hours } from "../../../src/base/units.js";
-import type { StreamId } from "../../../src/swim/host.js";
-import { makeQueryParams, QueryRecorder } from "../../support/cluster/query-recorder.js";
-import { SerfCluster } from "../../support/cluster/serf-cluster.js";
-import { address, makeAliveMessage, SwimHarness } from "../../support/cluster/swim-host.js";
+import { hours } from "../../../src/base/units.ts";
+import type { StreamId } from "../../../src/swim/host.ts";
+import { makeQueryParams, QueryRecorder } from "../../support/cluster/query-recorder.ts";
+import { SerfCluster } from "../../support/cluster/serf-cluster.ts";
+import { address, makeAliveMessage, SwimHarness } from "../../support/cluster/swim-host.ts";
 
 const operations = 2_000;
 

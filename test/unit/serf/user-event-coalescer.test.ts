@@ -1,8 +1,8 @@
 import { expect, test, vi } from "vitest";
-import { TimerQueue } from "../../../src/base/time/timers.js";
-import type { UserEvent } from "../../../src/serf/events.js";
-import { UserEventCoalescer } from "../../../src/serf/user-events.js";
-import { noBytes } from "../../support/cluster/swim-host.js";
+import { TimerQueue } from "../../../src/base/time/timers.ts";
+import type { UserEvent } from "../../../src/serf/events.ts";
+import { UserEventCoalescer } from "../../../src/serf/user-events.ts";
+import { noBytes } from "../../support/cluster/swim-host.ts";
 
 class Fixture {
   readonly events: UserEvent[] = [];

@@ -1,11 +1,11 @@
 // The simulator tests an extension only if its members enable it as real agents do.
 import { beforeAll, expect, test } from "vitest";
-import { createConfigFromSettings } from "../../../src/agent/config/config.js";
-import { buildSerfConfig } from "../../../src/agent/preflight/startup-config.js";
-import { Serf } from "../../../src/serf/serf.js";
-import { generateOutagePlan } from "../../support/trial/outage-plan.js";
-import { generatePlan } from "../../support/trial/plan.js";
-import { runTrial } from "../../support/trial/trial.js";
+import { createConfigFromSettings } from "../../../src/agent/config/config.ts";
+import { buildSerfConfig } from "../../../src/agent/preflight/startup-config.ts";
+import { Serf } from "../../../src/serf/serf.ts";
+import { generateOutagePlan } from "../../support/trial/outage-plan.ts";
+import { generatePlan } from "../../support/trial/plan.ts";
+import { runTrial } from "../../support/trial/trial.ts";
 
 /** The ways to find a cluster. None of these set-ups asks for a protocol option. */
 const setUps = [

@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
-import type { Member, MemberEventKind } from "../../../src/base/cluster/member.js";
-import type { UserEvent } from "../../../src/serf/events.js";
-import type { SerfResourceCounts } from "../../../src/serf/stats.js";
-import { SwimCounters } from "../../../src/swim/counters.js";
-import type { SwimMember } from "../../../src/swim/members/member.js";
-import { encodeText } from "../../../src/wire/text.js";
-import { createMember } from "../../support/members.js";
+import type { Member, MemberEventKind } from "../../../src/base/cluster/member.ts";
+import type { UserEvent } from "../../../src/serf/events.ts";
+import type { SerfResourceCounts } from "../../../src/serf/stats.ts";
+import { SwimCounters } from "../../../src/swim/counters.ts";
+import type { SwimMember } from "../../../src/swim/members/member.ts";
+import { encodeText } from "../../../src/wire/text.ts";
+import { createMember } from "../../support/members.ts";
 import {
   type CheckedProcess,
   checkBounds,
@@ -16,7 +16,7 @@ import {
   incarnationCheck,
   sequenceCheck,
   Violation,
-} from "../../support/trial/checkers.js";
+} from "../../support/trial/checkers.ts";
 
 const address1 = { ip: Uint8Array.of(10, 0, 0, 1), port: 7946 };
 const address2 = { ip: Uint8Array.of(10, 0, 0, 2), port: 7946 };

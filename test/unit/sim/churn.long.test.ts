@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { hours, type Millis, minutes, seconds } from "../../../src/base/units.js";
-import { allGossipExtensions, timingProfiles } from "../../../src/swim/config.js";
-import { type ChurnOptions, ChurnSimulator, type TableSizes } from "../../support/trial/churn.js";
+import { hours, type Millis, minutes, seconds } from "../../../src/base/units.ts";
+import { allGossipExtensions, timingProfiles } from "../../../src/swim/config.ts";
+import { type ChurnOptions, ChurnSimulator, type TableSizes } from "../../support/trial/churn.ts";
 
 /** Returns the limit of every table and queue. A size without an entry here must stay at zero. */
 function getLimits({ config = {}, joinsPerSecond, lifetime }: ChurnOptions): TableSizes {

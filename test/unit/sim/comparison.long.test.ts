@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { seconds } from "../../../src/base/units.js";
-import { runPlan } from "../../support/trial/comparison.js";
-import { generateOutagePlan } from "../../support/trial/outage-plan.js";
-import { formatFailureReport } from "../../support/trial/report.js";
+import { seconds } from "../../../src/base/units.ts";
+import { runPlan } from "../../support/trial/comparison.ts";
+import { generateOutagePlan } from "../../support/trial/outage-plan.ts";
+import { formatFailureReport } from "../../support/trial/report.ts";
 
 const { SEED } = process.env;
 const defaultSeeds = Array.from({ length: 60 }, (_, index) => index + 1);

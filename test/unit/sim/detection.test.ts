@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { type DetectionOptions, measureDetection } from "../../../bench/detection/scenario.js";
-import { seconds } from "../../../src/base/units.js";
-import { sampleSize, seeds } from "../../support/seeds.js";
+import { type DetectionOptions, measureDetection } from "../../../bench/detection/scenario.ts";
+import { seconds } from "../../../src/base/units.ts";
+import { sampleSize, seeds } from "../../support/seeds.ts";
 
 type Case = Omit<DetectionOptions, "seed" | "members" | "extensions">;
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { measureDissemination } from "../../../bench/storm/dissemination.js";
-import { memberlistConfig } from "../../../bench/storm/storm.js";
+import { measureDissemination } from "../../../bench/storm/dissemination.ts";
+import { memberlistConfig } from "../../../bench/storm/storm.ts";
 
 describe.for(["event", "tags", "leave"] as const)(
   "dissemination of a %s update in an idle nine-node cluster",

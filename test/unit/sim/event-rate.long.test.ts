@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { seconds } from "../../../src/base/units.js";
-import { ClusterSimulator } from "../../../src/sim/engine/cluster-simulator.js";
+import { seconds } from "../../../src/base/units.ts";
+import { ClusterSimulator } from "../../../src/sim/engine/cluster-simulator.ts";
 
 const emptyPayload = new Uint8Array(0);
 

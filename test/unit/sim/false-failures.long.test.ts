@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
-import { countFalseFailures, falseFailureCases } from "../../../bench/detection/false-failures.js";
-import { seconds } from "../../../src/base/units.js";
-import { seeds } from "../../support/seeds.js";
+import { countFalseFailures, falseFailureCases } from "../../../bench/detection/false-failures.ts";
+import { seconds } from "../../../src/base/units.ts";
+import { seeds } from "../../support/seeds.ts";
 
 // `npm run bench:refusal` runs the same cases with 200 seeds.
 

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
-import { ClusterSimulator } from "../../../src/sim/engine/cluster-simulator.js";
-import { seeds } from "../../support/seeds.js";
-import { generatePlan } from "../../support/trial/plan.js";
-import { Trace } from "../../support/trial/trace.js";
-import { runTrial } from "../../support/trial/trial.js";
+import { ClusterSimulator } from "../../../src/sim/engine/cluster-simulator.ts";
+import { seeds } from "../../support/seeds.ts";
+import { generatePlan } from "../../support/trial/plan.ts";
+import { Trace } from "../../support/trial/trace.ts";
+import { runTrial } from "../../support/trial/trial.ts";
 
 test("the trace digest depends on every byte, number and line, and on their order", () => {
   const computeDigest = (fill: (history: Trace) => void): string => {

@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { expect, test } from "vitest";
-import { minutes, seconds } from "../../../src/base/units.js";
-import { ClusterSimulator } from "../../../src/sim/engine/cluster-simulator.js";
-import type { SimProcess } from "../../../src/sim/engine/sim-process.js";
-import { timingProfiles } from "../../../src/swim/config.js";
-import { findComponents, findDisagreement } from "../../support/trial/convergence.js";
-import { InvariantMonitor } from "../../support/trial/invariant-monitor.js";
+import { minutes, seconds } from "../../../src/base/units.ts";
+import { ClusterSimulator } from "../../../src/sim/engine/cluster-simulator.ts";
+import type { SimProcess } from "../../../src/sim/engine/sim-process.ts";
+import { timingProfiles } from "../../../src/swim/config.ts";
+import { findComponents, findDisagreement } from "../../support/trial/convergence.ts";
+import { InvariantMonitor } from "../../support/trial/invariant-monitor.ts";
 
 interface Fixture {
   readonly world: ClusterSimulator;

@@ -1,10 +1,10 @@
-import { SeededRandom } from "../../../src/base/random.js";
-import { type Millis, seconds } from "../../../src/base/units.js";
-import type { SimProcess } from "../../../src/sim/engine/sim-process.js";
-import { timingProfiles } from "../../../src/swim/config.js";
-import type { GossipCluster } from "../../support/lb/gossip-cluster.js";
-import { enableProbes, listWebServers } from "../../support/lb/history-profiles.js";
-import { World } from "../../support/lb/world.js";
+import { SeededRandom } from "../../../src/base/random.ts";
+import { type Millis, seconds } from "../../../src/base/units.ts";
+import type { SimProcess } from "../../../src/sim/engine/sim-process.ts";
+import { timingProfiles } from "../../../src/swim/config.ts";
+import type { GossipCluster } from "../../support/lb/gossip-cluster.ts";
+import { enableProbes, listWebServers } from "../../support/lb/history-profiles.ts";
+import { World } from "../../support/lb/world.ts";
 
 export interface IsolationScenario {
   readonly seed: number;

@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
-import { seconds } from "../../../src/base/units.js";
-import { timingProfiles } from "../../../src/swim/config.js";
-import { encodePacketMessage } from "../../../src/wire/packet.js";
-import { type ClusterNode, SerfCluster } from "../../support/cluster/serf-cluster.js";
-import { seeds } from "../../support/seeds.js";
-import { type IsolationScenario, runIsolation } from "./isolation-scenario.js";
+import { seconds } from "../../../src/base/units.ts";
+import { timingProfiles } from "../../../src/swim/config.ts";
+import { encodePacketMessage } from "../../../src/wire/packet.ts";
+import { type ClusterNode, SerfCluster } from "../../support/cluster/serf-cluster.ts";
+import { seeds } from "../../support/seeds.ts";
+import { type IsolationScenario, runIsolation } from "./isolation-scenario.ts";
 
 interface Row extends Omit<IsolationScenario, "seed"> {
   readonly title: string;

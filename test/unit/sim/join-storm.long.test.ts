@@ -1,7 +1,7 @@
 import { beforeAll, describe, expect, test } from "vitest";
-import { memberlistConfig as byChance, runStorm } from "../../../bench/storm/storm.js";
-import { noGossipExtensions } from "../../../src/swim/config.js";
-import { seeds } from "../../support/seeds.js";
+import { memberlistConfig as byChance, runStorm } from "../../../bench/storm/storm.ts";
+import { noGossipExtensions } from "../../../src/swim/config.ts";
+import { seeds } from "../../support/seeds.ts";
 
 const members = 50;
 

@@ -4,7 +4,7 @@ import {
   type LifeguardConfiguration,
   runInterval,
   runThreshold,
-} from "../../../bench/lifeguard/experiment.js";
+} from "../../../bench/lifeguard/experiment.ts";
 
 /** The paper uses 128 members. A quarter of that shows the same effects in seconds. */
 const size = 32;

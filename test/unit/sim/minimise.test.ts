@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { minimise } from "../../support/trial/report.js";
+import { minimise } from "../../support/trial/report.ts";
 
 const steps = Array.from({ length: 20 }, (_, index) => index);
 

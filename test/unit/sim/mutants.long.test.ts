@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
-import type { Instant } from "../../../src/base/units.js";
-import type { SerfEvent, SerfOutput } from "../../../src/serf/events.js";
-import { Serf } from "../../../src/serf/serf.js";
-import type { SerfResourceCounts, SerfStats } from "../../../src/serf/stats.js";
-import type { SwimMember } from "../../../src/swim/members/member.js";
-import type { TrialPlan } from "../../support/trial/plan.js";
-import { runTrial } from "../../support/trial/trial.js";
+import type { Instant } from "../../../src/base/units.ts";
+import type { SerfEvent, SerfOutput } from "../../../src/serf/events.ts";
+import { Serf } from "../../../src/serf/serf.ts";
+import type { SerfResourceCounts, SerfStats } from "../../../src/serf/stats.ts";
+import type { SwimMember } from "../../../src/swim/members/member.ts";
+import type { TrialPlan } from "../../support/trial/plan.ts";
+import { runTrial } from "../../support/trial/trial.ts";
 
 type SerfArgs = ConstructorParameters<typeof Serf>;
 

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { ClusterSimulator } from "../../../src/sim/engine/cluster-simulator.js";
-import { allGossipExtensions } from "../../../src/swim/config.js";
+import { ClusterSimulator } from "../../../src/sim/engine/cluster-simulator.ts";
+import { allGossipExtensions } from "../../../src/swim/config.ts";
 
 const clusterSize = 60;
 

@@ -1,11 +1,11 @@
 // Each invariant of the operations is checked against a member that violates it.
 import { expect, test } from "vitest";
-import { seconds } from "../../../src/base/units.js";
-import { Serf } from "../../../src/serf/serf.js";
-import { seeds } from "../../support/seeds.js";
-import { generateOutagePlan } from "../../support/trial/outage-plan.js";
-import { generatePlan } from "../../support/trial/plan.js";
-import { runTrial } from "../../support/trial/trial.js";
+import { seconds } from "../../../src/base/units.ts";
+import { Serf } from "../../../src/serf/serf.ts";
+import { seeds } from "../../support/seeds.ts";
+import { generateOutagePlan } from "../../support/trial/outage-plan.ts";
+import { generatePlan } from "../../support/trial/plan.ts";
+import { runTrial } from "../../support/trial/trial.ts";
 
 const node = {
   startAt: 0,

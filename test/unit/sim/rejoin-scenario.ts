@@ -3,11 +3,11 @@ import {
   randomIntBelow,
   SeededRandom,
   shuffle,
-} from "../../../src/base/random.js";
-import { type Instant, type Millis, minutes, seconds } from "../../../src/base/units.js";
-import type { SeedSource } from "../../../src/serf/extensions/seed-joiner.js";
-import { ClusterSimulator, type SimNode } from "../../../src/sim/engine/cluster-simulator.js";
-import { noopLogger } from "../../../src/sim/engine/sim-process.js";
+} from "../../../src/base/random.ts";
+import { type Instant, type Millis, minutes, seconds } from "../../../src/base/units.ts";
+import type { SeedSource } from "../../../src/serf/extensions/seed-joiner.ts";
+import { ClusterSimulator, type SimNode } from "../../../src/sim/engine/cluster-simulator.ts";
+import { noopLogger } from "../../../src/sim/engine/sim-process.ts";
 
 export interface RejoinReport {
   readonly members: number;

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { seconds } from "../../../src/base/units.js";
-import { seeds } from "../../support/seeds.js";
-import { runRejoinScenario } from "./rejoin-scenario.js";
+import { seconds } from "../../../src/base/units.ts";
+import { seeds } from "../../support/seeds.ts";
+import { runRejoinScenario } from "./rejoin-scenario.ts";
 
 test.for(seeds(12))(
   "members converge into one cluster after random stops and restarts (SEED=%i)",

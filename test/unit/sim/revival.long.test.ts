@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { type Millis, seconds } from "../../../src/base/units.js";
-import { ClusterSimulator, type SimNodeConfig } from "../../../src/sim/engine/cluster-simulator.js";
-import { serfLikeOptions } from "../../support/cluster/serf-like.js";
+import { type Millis, seconds } from "../../../src/base/units.ts";
+import { ClusterSimulator, type SimNodeConfig } from "../../../src/sim/engine/cluster-simulator.ts";
+import { serfLikeOptions } from "../../support/cluster/serf-like.ts";
 
 const seeds = [1, 2, 3, 4, 5];
 

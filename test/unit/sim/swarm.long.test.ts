@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { loadPlanFixture } from "../../support/cluster/plans.js";
-import { generatePlan } from "../../support/trial/plan.js";
-import { formatFailureReport } from "../../support/trial/report.js";
-import { runTrial } from "../../support/trial/trial.js";
+import { loadPlanFixture } from "../../support/cluster/plans.ts";
+import { generatePlan } from "../../support/trial/plan.ts";
+import { formatFailureReport } from "../../support/trial/report.ts";
+import { runTrial } from "../../support/trial/trial.ts";
 
 const { SEED } = process.env;
 

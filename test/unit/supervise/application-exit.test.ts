@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { classifyApplicationExit } from "../../../src/supervise/application-exit.js";
+import { classifyApplicationExit } from "../../../src/supervise/application-exit.ts";
 
 test.for([
   ["terminated by SIGKILL", "killed"],

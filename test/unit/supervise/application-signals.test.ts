@@ -5,8 +5,8 @@ import { EventEmitter } from "node:events";
 import fs from "node:fs";
 import tty from "node:tty";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { ApplicationProcess } from "../../../src/supervise/application.js";
-import { replaceBuiltin } from "../../support/system/replace-builtin.js";
+import { ApplicationProcess } from "../../../src/supervise/application.ts";
+import { replaceBuiltin } from "../../support/system/replace-builtin.ts";
 
 /** Linux never assigns this PID. */
 const pid = 4_194_304;

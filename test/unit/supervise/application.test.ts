@@ -1,10 +1,10 @@
 import { chmodSync, closeSync, existsSync, openSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { ApplicationProcess } from "../../../src/supervise/application.js";
-import { Watchdog } from "../../../src/supervise/watchdog.js";
-import { eventually } from "../../support/harness/waiting.js";
-import { tempDir } from "../../support/temp-dir.js";
+import { ApplicationProcess } from "../../../src/supervise/application.ts";
+import { Watchdog } from "../../../src/supervise/watchdog.ts";
+import { eventually } from "../../support/harness/waiting.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 function start(program: string, args: string[] = [], overrides = {}) {
   const watchdog = new Watchdog();

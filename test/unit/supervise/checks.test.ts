@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
-import { OperatorError } from "../../../src/base/errors.js";
+import { OperatorError } from "../../../src/base/errors.ts";
 import {
   parseReadinessChecks,
   type ReadinessCheck,
   type ReadinessCheckSettings,
-} from "../../../src/supervise/checks.js";
+} from "../../../src/supervise/checks.ts";
 
 const noChecks = { checkTcp: [], checkHttp: [], checkExec: [] };
 

@@ -1,13 +1,13 @@
 import { readFileSync } from "node:fs";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { ApplicationProcess } from "../../../src/supervise/application.js";
-import { computeOomScore, withApplicationOomScore } from "../../../src/supervise/oom-score.js";
-import { Watchdog } from "../../../src/supervise/watchdog.js";
-import { readCgroupHardMemoryLimit } from "../../../src/system/processes/cgroup-memory.js";
+import { ApplicationProcess } from "../../../src/supervise/application.ts";
+import { computeOomScore, withApplicationOomScore } from "../../../src/supervise/oom-score.ts";
+import { Watchdog } from "../../../src/supervise/watchdog.ts";
+import { readCgroupHardMemoryLimit } from "../../../src/system/processes/cgroup-memory.ts";
 
 const readOwnScore = () => readFileSync("/proc/self/oom_score_adj", "utf8");
 
-vi.mock("../../../src/system/processes/cgroup-memory.js");
+vi.mock("../../../src/system/processes/cgroup-memory.ts");
 
 test.for([
   { inherited: 0, limitBytes: 200, score: 250 },

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { OperatorError } from "../../../src/base/errors.js";
-import { parseRestartPolicy, RestartBackoff } from "../../../src/supervise/restart-policy.js";
+import { OperatorError } from "../../../src/base/errors.ts";
+import { parseRestartPolicy, RestartBackoff } from "../../../src/supervise/restart-policy.ts";
 
 /** Returns the restart delays for a sequence of runs, each given as `[uptime, exit status]`. */
 function restartDelays(

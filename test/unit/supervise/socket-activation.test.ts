@@ -1,8 +1,8 @@
 import fs from "node:fs";
 import { expect, test } from "vitest";
-import { resolveSocketActivation } from "../../../src/supervise/socket-activation.js";
-import { RecordedLog } from "../../support/recorded-log.js";
-import { replaceBuiltin } from "../../support/system/replace-builtin.js";
+import { resolveSocketActivation } from "../../../src/supervise/socket-activation.ts";
+import { RecordedLog } from "../../support/recorded-log.ts";
+import { replaceBuiltin } from "../../support/system/replace-builtin.ts";
 
 const { S_IFCHR, S_IFIFO, S_IFREG, S_IFSOCK } = fs.constants;
 

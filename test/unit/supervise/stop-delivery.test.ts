@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { isServerBypassed } from "../../../src/supervise/stop-delivery.js";
+import { isServerBypassed } from "../../../src/supervise/stop-delivery.ts";
 
 const worker = { id: "2", pid: 2, ppid: 1, name: "server" };
 const shell = { ...worker, name: "sh" };

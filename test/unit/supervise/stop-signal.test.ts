@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { parseStopSignal } from "../../../src/supervise/restart-policy.js";
+import { parseStopSignal } from "../../../src/supervise/restart-policy.ts";
 
 test.for([
   ["TERM", "SIGTERM"],

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { Awareness } from "../../../src/swim/awareness.js";
+import { Awareness } from "../../../src/swim/awareness.ts";
 
 test("clamps the health score to 0..7 and scales the interval by up to 8", () => {
   const awareness = new Awareness(8);

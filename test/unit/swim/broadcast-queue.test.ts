@@ -1,8 +1,8 @@
 import * as fc from "fast-check";
 import { describe, expect, test, vi } from "vitest";
-import { SeededRandom } from "../../../src/base/random.js";
-import { BroadcastQueue } from "../../../src/swim/broadcast-queue.js";
-import { text } from "../../support/cluster/swim-host.js";
+import { SeededRandom } from "../../../src/base/random.ts";
+import { BroadcastQueue } from "../../../src/swim/broadcast-queue.ts";
+import { text } from "../../support/cluster/swim-host.ts";
 
 function createQueue(clusterSize: number, capacity = 1_000): BroadcastQueue {
   return new BroadcastQueue({ retransmitMult: 4, clusterSize: () => clusterSize, capacity });

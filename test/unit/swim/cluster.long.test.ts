@@ -1,14 +1,14 @@
 import { describe, expect, test } from "vitest";
-import { timingProfiles } from "../../../src/swim/config.js";
-import { computeMinSuspicionTimeout } from "../../../src/swim/scaling.js";
-import { Keyring } from "../../../src/wire/keyring.js";
+import { timingProfiles } from "../../../src/swim/config.ts";
+import { computeMinSuspicionTimeout } from "../../../src/swim/scaling.ts";
+import { Keyring } from "../../../src/wire/keyring.ts";
 import {
   type ClusterNode,
   type NodeOptions,
   SerfCluster,
-} from "../../support/cluster/serf-cluster.js";
-import { text } from "../../support/cluster/swim-host.js";
-import { seeds } from "../../support/seeds.js";
+} from "../../support/cluster/serf-cluster.ts";
+import { text } from "../../support/cluster/swim-host.ts";
+import { seeds } from "../../support/seeds.ts";
 
 interface ClusterOptions {
   readonly seed: number;

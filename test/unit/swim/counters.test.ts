@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { minutes } from "../../../src/base/units.js";
-import { SwimCounters } from "../../../src/swim/counters.js";
+import { minutes } from "../../../src/base/units.ts";
+import { SwimCounters } from "../../../src/swim/counters.ts";
 
 test("starts every counter at zero", () => {
   expect(JSON.stringify(new SwimCounters())).not.toMatch(/:[1-9]/);

@@ -1,14 +1,14 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import type { StreamId } from "../../../src/swim/host.js";
-import { maxHoldTime } from "../../../src/swim/transport/stream-manager.js";
-import { packCompound } from "../../../src/wire/compound.js";
-import { sealPacket } from "../../../src/wire/envelope.js";
-import { Keyring } from "../../../src/wire/keyring.js";
-import { encodePacketMessage } from "../../../src/wire/packet.js";
-import { encodeStreamMessage } from "../../../src/wire/stream.js";
-import type { PacketMessage, StreamMessage } from "../../../src/wire/swim-messages.js";
-import { address, SwimHarness, stockVersions, text } from "../../support/cluster/swim-host.js";
+import type { StreamId } from "../../../src/swim/host.ts";
+import { maxHoldTime } from "../../../src/swim/transport/stream-manager.ts";
+import { packCompound } from "../../../src/wire/compound.ts";
+import { sealPacket } from "../../../src/wire/envelope.ts";
+import { Keyring } from "../../../src/wire/keyring.ts";
+import { encodePacketMessage } from "../../../src/wire/packet.ts";
+import { encodeStreamMessage } from "../../../src/wire/stream.ts";
+import type { PacketMessage, StreamMessage } from "../../../src/wire/swim-messages.ts";
+import { address, SwimHarness, stockVersions, text } from "../../support/cluster/swim-host.ts";
 
 const from = address("10.0.0.2:7946");
 const runs = { numRuns: 150 };

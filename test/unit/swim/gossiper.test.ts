@@ -1,18 +1,18 @@
 import { describe, expect, test } from "vitest";
-import { seconds } from "../../../src/base/units.js";
+import { seconds } from "../../../src/base/units.ts";
 import {
   allGossipExtensions,
   noGossipExtensions,
   timingProfiles,
-} from "../../../src/swim/config.js";
-import { deliver, startIdleNode, startQuietNode } from "../../support/cluster/swim-fixtures.js";
+} from "../../../src/swim/config.ts";
+import { deliver, startIdleNode, startQuietNode } from "../../support/cluster/swim-fixtures.ts";
 import {
   makeAliveMessage,
   memberState,
   noBytes,
   type SentPacket,
   SwimHarness,
-} from "../../support/cluster/swim-host.js";
+} from "../../support/cluster/swim-host.ts";
 
 /** Disables probes and push/pull, so that all packets are gossip. */
 const timing = { ...timingProfiles.lan, probeInterval: 1e9, pushPullInterval: 1e9 };

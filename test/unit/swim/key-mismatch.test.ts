@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
-import { minutes } from "../../../src/base/units.js";
-import type { StreamId } from "../../../src/swim/host.js";
-import { Keyring } from "../../../src/wire/keyring.js";
-import { SerfCluster } from "../../support/cluster/serf-cluster.js";
-import { address, makeAliveMessage, SwimHarness, text } from "../../support/cluster/swim-host.js";
+import { minutes } from "../../../src/base/units.ts";
+import type { StreamId } from "../../../src/swim/host.ts";
+import { Keyring } from "../../../src/wire/keyring.ts";
+import { SerfCluster } from "../../support/cluster/serf-cluster.ts";
+import { address, makeAliveMessage, SwimHarness, text } from "../../support/cluster/swim-host.ts";
 
 test("warns at most once a minute about messages that it cannot decrypt", () => {
   const node = SwimHarness.started({ keyring: new Keyring([new Uint8Array(16)]) });

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { defaultLifeguardOptions, type LifeguardOptions } from "../../../src/swim/config.js";
-import { makeAliveMessage, SwimHarness } from "../../support/cluster/swim-host.js";
+import { defaultLifeguardOptions, type LifeguardOptions } from "../../../src/swim/config.ts";
+import { makeAliveMessage, SwimHarness } from "../../support/cluster/swim-host.ts";
 
 /** Starts a node that knows `peerCount` members, with some Lifeguard components disabled. */
 function setup(peerCount: number, overrides: Partial<LifeguardOptions>): SwimHarness {

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { toIpv4MappedIp } from "../../../src/base/cluster/address.js";
+import { toIpv4MappedIp } from "../../../src/base/cluster/address.ts";
 import {
   addressOf,
   deliver,
@@ -9,14 +9,14 @@ import {
   startIdleNode,
   startQuietNode,
   takeMessages,
-} from "../../support/cluster/swim-fixtures.js";
+} from "../../support/cluster/swim-fixtures.ts";
 import {
   address,
   makeAliveMessage,
   noBytes,
   stockVersions,
   text,
-} from "../../support/cluster/swim-host.js";
+} from "../../support/cluster/swim-host.ts";
 
 const localAddress = address("10.0.0.1:7946");
 const newAddress = address("10.0.9.9:7000");

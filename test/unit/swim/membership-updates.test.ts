@@ -1,17 +1,17 @@
 import { describe, expect, test } from "vitest";
-import { toIpv4MappedIp } from "../../../src/base/cluster/address.js";
-import { seconds } from "../../../src/base/units.js";
-import { handleAlive, isValidAliveMessage } from "../../../src/swim/alive.js";
-import { createSwimContext } from "../../../src/swim/context.js";
-import { MemberTable } from "../../../src/swim/members/member-table.js";
-import { handleDeadMessage, handleSuspectMessage } from "../../../src/swim/suspect-dead.js";
-import { decodePacket } from "../../../src/wire/packet.js";
+import { toIpv4MappedIp } from "../../../src/base/cluster/address.ts";
+import { seconds } from "../../../src/base/units.ts";
+import { handleAlive, isValidAliveMessage } from "../../../src/swim/alive.ts";
+import { createSwimContext } from "../../../src/swim/context.ts";
+import { MemberTable } from "../../../src/swim/members/member-table.ts";
+import { handleDeadMessage, handleSuspectMessage } from "../../../src/swim/suspect-dead.ts";
+import { decodePacket } from "../../../src/wire/packet.ts";
 import type {
   DeadMessage,
   PacketMessage,
   SuspectMessage,
-} from "../../../src/wire/swim-messages.js";
-import { ackPings, deliver, readLog, startQuietNode } from "../../support/cluster/swim-fixtures.js";
+} from "../../../src/wire/swim-messages.ts";
+import { ackPings, deliver, readLog, startQuietNode } from "../../support/cluster/swim-fixtures.ts";
 import {
   makeAliveMessage,
   noBytes,
@@ -20,7 +20,7 @@ import {
   TestDelegate,
   TestHost,
   text,
-} from "../../support/cluster/swim-host.js";
+} from "../../support/cluster/swim-host.ts";
 
 const from = "10.0.0.2:7946";
 

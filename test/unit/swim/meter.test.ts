@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
-import { encodePacketMessage } from "../../../src/wire/packet.js";
+import { encodePacketMessage } from "../../../src/wire/packet.ts";
 import {
   makeAliveMessage,
   memberState,
   noBytes,
   SwimHarness,
   text,
-} from "../../support/cluster/swim-host.js";
+} from "../../support/cluster/swim-host.ts";
 
 test("records the size of sent and received packets", () => {
   const bench = SwimHarness.started();

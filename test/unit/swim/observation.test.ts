@@ -1,14 +1,14 @@
 import { describe, expect, test } from "vitest";
-import { parseIp } from "../../../src/base/cluster/address.js";
-import { timingProfiles } from "../../../src/swim/config.js";
-import type { ProbeTimeoutObservation, SwimObservation } from "../../../src/swim/observation.js";
-import type { AliveMessage, DeadMessage, SuspectMessage } from "../../../src/wire/swim-messages.js";
+import { parseIp } from "../../../src/base/cluster/address.ts";
+import { timingProfiles } from "../../../src/swim/config.ts";
+import type { ProbeTimeoutObservation, SwimObservation } from "../../../src/swim/observation.ts";
+import type { AliveMessage, DeadMessage, SuspectMessage } from "../../../src/wire/swim-messages.ts";
 import {
   makeAliveMessage,
   memberState,
   noBytes,
   SwimHarness,
-} from "../../support/cluster/swim-host.js";
+} from "../../support/cluster/swim-host.ts";
 
 /** A timing profile in which no probe starts during the test. */
 const noProbes = { ...timingProfiles.lan, probeInterval: 1e9 };

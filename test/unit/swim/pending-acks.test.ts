@@ -1,6 +1,6 @@
 import { expect, test, vi } from "vitest";
-import { PendingAcks } from "../../../src/swim/pending-acks.js";
-import { address } from "../../support/cluster/swim-host.js";
+import { PendingAcks } from "../../../src/swim/pending-acks.ts";
+import { address } from "../../support/cluster/swim-host.ts";
 
 test("considers the last 65,536 sequence numbers recent", () => {
   const acks = new PendingAcks();

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { type Millis, seconds } from "../../../src/base/units.js";
-import { noGossipExtensions } from "../../../src/swim/config.js";
-import type { PacketMessage, PingMessage } from "../../../src/wire/swim-messages.js";
-import { address, makeAliveMessage, SwimHarness } from "../../support/cluster/swim-host.js";
+import { type Millis, seconds } from "../../../src/base/units.ts";
+import { noGossipExtensions } from "../../../src/swim/config.ts";
+import type { PacketMessage, PingMessage } from "../../../src/wire/swim-messages.ts";
+import { address, makeAliveMessage, SwimHarness } from "../../support/cluster/swim-host.ts";
 
 const senderAddress = "10.0.0.2:7946";
 

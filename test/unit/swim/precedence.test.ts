@@ -1,21 +1,21 @@
 import { describe, expect, test } from "vitest";
-import { toIpv4MappedIp } from "../../../src/base/cluster/address.js";
-import { evaluateAliveMessage, isValidAliveMessage } from "../../../src/swim/alive.js";
-import { getRefutationIncarnation } from "../../../src/swim/local-state-broadcaster.js";
-import type { SwimMember } from "../../../src/swim/members/member.js";
+import { toIpv4MappedIp } from "../../../src/base/cluster/address.ts";
+import { evaluateAliveMessage, isValidAliveMessage } from "../../../src/swim/alive.ts";
+import { getRefutationIncarnation } from "../../../src/swim/local-state-broadcaster.ts";
+import type { SwimMember } from "../../../src/swim/members/member.ts";
 import {
   classifyDeadMessage,
   evaluateDeadMessage,
   evaluateSuspectMessage,
-} from "../../../src/swim/suspect-dead.js";
-import type { AliveMessage, NodeState } from "../../../src/wire/swim-messages.js";
+} from "../../../src/swim/suspect-dead.ts";
+import type { AliveMessage, NodeState } from "../../../src/wire/swim-messages.ts";
 import {
   address,
   makeAliveMessage,
   noBytes,
   stockVersions,
   text,
-} from "../../support/cluster/swim-host.js";
+} from "../../support/cluster/swim-host.ts";
 
 const alive = makeAliveMessage("m5");
 

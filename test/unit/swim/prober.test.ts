@@ -1,20 +1,20 @@
 import { describe, expect, test } from "vitest";
-import { bytesEqual } from "../../../src/base/cluster/address.js";
-import { type SwimConfig, timingProfiles } from "../../../src/swim/config.js";
-import type { StreamId } from "../../../src/swim/host.js";
+import { bytesEqual } from "../../../src/base/cluster/address.ts";
+import { type SwimConfig, timingProfiles } from "../../../src/swim/config.ts";
+import type { StreamId } from "../../../src/swim/host.ts";
 import type {
   AckMessage,
   IndirectPingMessage,
   PingMessage,
-} from "../../../src/wire/swim-messages.js";
+} from "../../../src/wire/swim-messages.ts";
 import {
   deliver,
   makeSuspectMessage,
   quietTiming,
   startQuietNode,
   takeMessages,
-} from "../../support/cluster/swim-fixtures.js";
-import { makeAliveMessage, type SentPacket, SwimHarness } from "../../support/cluster/swim-host.js";
+} from "../../support/cluster/swim-fixtures.ts";
+import { makeAliveMessage, type SentPacket, SwimHarness } from "../../support/cluster/swim-host.ts";
 
 /** Starts a node with peers m2, m3, ... and runs until it has sent its first ping. */
 function startProbing(peerCount: number): {

@@ -1,16 +1,16 @@
 import { describe, expect, test } from "vitest";
-import { toIpv4MappedIp } from "../../../src/base/cluster/address.js";
-import { allGossipExtensions, timingProfiles } from "../../../src/swim/config.js";
-import type { StreamId } from "../../../src/swim/host.js";
-import type { JoinResult } from "../../../src/swim/join.js";
-import { DecodeError } from "../../../src/wire/errors.js";
-import type { PushNodeState, PushPullMessage } from "../../../src/wire/swim-messages.js";
+import { toIpv4MappedIp } from "../../../src/base/cluster/address.ts";
+import { allGossipExtensions, timingProfiles } from "../../../src/swim/config.ts";
+import type { StreamId } from "../../../src/swim/host.ts";
+import type { JoinResult } from "../../../src/swim/join.ts";
+import { DecodeError } from "../../../src/wire/errors.ts";
+import type { PushNodeState, PushPullMessage } from "../../../src/wire/swim-messages.ts";
 import {
   deliver,
   quietTiming,
   readLog,
   startQuietNode,
-} from "../../support/cluster/swim-fixtures.js";
+} from "../../support/cluster/swim-fixtures.ts";
 import {
   address,
   makeAliveMessage,
@@ -19,7 +19,7 @@ import {
   SwimHarness,
   stockVersions,
   text,
-} from "../../support/cluster/swim-host.js";
+} from "../../support/cluster/swim-host.ts";
 
 function pushPull(
   members: PushNodeState[],

@@ -1,16 +1,16 @@
 import { expect, test } from "vitest";
-import { seconds } from "../../../src/base/units.js";
-import type { StreamId } from "../../../src/swim/host.js";
-import type { JoinResult } from "../../../src/swim/join.js";
-import { Keyring } from "../../../src/wire/keyring.js";
-import { readLog, startQuietNode } from "../../support/cluster/swim-fixtures.js";
+import { seconds } from "../../../src/base/units.ts";
+import type { StreamId } from "../../../src/swim/host.ts";
+import type { JoinResult } from "../../../src/swim/join.ts";
+import { Keyring } from "../../../src/wire/keyring.ts";
+import { readLog, startQuietNode } from "../../support/cluster/swim-fixtures.ts";
 import {
   address,
   memberState,
   noBytes,
   type SwimHarness,
   text,
-} from "../../support/cluster/swim-host.js";
+} from "../../support/cluster/swim-host.ts";
 
 const peer = { name: "m2", address: address("10.0.0.2:7946") };
 

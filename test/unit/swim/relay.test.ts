@@ -1,23 +1,23 @@
 import { describe, expect, test } from "vitest";
-import type { StreamId } from "../../../src/swim/host.js";
+import type { StreamId } from "../../../src/swim/host.ts";
 import type {
   IndirectPingMessage,
   PacketMessage,
   PingMessage,
-} from "../../../src/wire/swim-messages.js";
+} from "../../../src/wire/swim-messages.ts";
 import {
   deliver,
   makeDeadMessage,
   makeSuspectMessage,
   startQuietNode,
-} from "../../support/cluster/swim-fixtures.js";
+} from "../../support/cluster/swim-fixtures.ts";
 import {
   makeAliveMessage,
   noBytes,
   type SentPacket,
   SwimHarness,
   text,
-} from "../../support/cluster/swim-host.js";
+} from "../../support/cluster/swim-host.ts";
 
 const request: IndirectPingMessage = {
   kind: "indirect-ping",

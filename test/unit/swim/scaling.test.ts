@@ -1,13 +1,13 @@
 import { describe, expect, test } from "vitest";
-import { allGossipExtensions, timingProfiles } from "../../../src/swim/config.js";
+import { allGossipExtensions, timingProfiles } from "../../../src/swim/config.ts";
 import {
   computeMinSuspicionTimeout,
   computeQueryTimeout,
   computeRetransmitLimit,
   getRetransmitClusterSize,
   scalePushPullInterval,
-} from "../../../src/swim/scaling.js";
-import { computeSuspicionTimeout } from "../../../src/swim/suspicion.js";
+} from "../../../src/swim/scaling.ts";
+import { computeSuspicionTimeout } from "../../../src/swim/suspicion.ts";
 import formulas from "../../fixtures/vectors/formulas.json" with { type: "json" };
 
 describe("scaling formulas recorded from memberlist and Serf", () => {

@@ -1,13 +1,13 @@
 import { expect, test } from "vitest";
-import { handleAlive } from "../../../src/swim/alive.js";
-import { noGossipExtensions, type SwimConfig, timingProfiles } from "../../../src/swim/config.js";
-import { createSwimContext } from "../../../src/swim/context.js";
+import { handleAlive } from "../../../src/swim/alive.ts";
+import { noGossipExtensions, type SwimConfig, timingProfiles } from "../../../src/swim/config.ts";
+import { createSwimContext } from "../../../src/swim/context.ts";
 import {
   createCrashMessage,
   handleDeadMessage,
   handlePeerContact,
   handleSuspectMessage,
-} from "../../../src/swim/suspect-dead.js";
+} from "../../../src/swim/suspect-dead.ts";
 import {
   deliver,
   listPeers,
@@ -15,9 +15,9 @@ import {
   makeSuspectMessage,
   startQuietNode,
   takeMessages,
-} from "../../support/cluster/swim-fixtures.js";
-import { makeAliveMessage, noBytes, SwimHarness } from "../../support/cluster/swim-host.js";
-import { createSwimPeer } from "../../support/members.js";
+} from "../../support/cluster/swim-fixtures.ts";
+import { makeAliveMessage, noBytes, SwimHarness } from "../../support/cluster/swim-host.ts";
+import { createSwimPeer } from "../../support/members.ts";
 
 const timing = { ...timingProfiles.lan, pushPullInterval: 1e9 };
 

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { computeSuspicionTimeout, Suspicion } from "../../../src/swim/suspicion.js";
+import { computeSuspicionTimeout, Suspicion } from "../../../src/swim/suspicion.ts";
 
 test.for([
   { confirmations: 0, timeout: 30_000 },

@@ -1,22 +1,22 @@
 import { describe, expect, test } from "vitest";
-import { seconds } from "../../../src/base/units.js";
-import { timingProfiles } from "../../../src/swim/config.js";
-import { DecodeError } from "../../../src/wire/errors.js";
-import { Keyring } from "../../../src/wire/keyring.js";
-import type { PacketMessage } from "../../../src/wire/swim-messages.js";
+import { seconds } from "../../../src/base/units.ts";
+import { timingProfiles } from "../../../src/swim/config.ts";
+import { DecodeError } from "../../../src/wire/errors.ts";
+import { Keyring } from "../../../src/wire/keyring.ts";
+import type { PacketMessage } from "../../../src/wire/swim-messages.ts";
 import {
   deliver,
   makeDeadMessage,
   quietTiming,
   startQuietNode,
-} from "../../support/cluster/swim-fixtures.js";
+} from "../../support/cluster/swim-fixtures.ts";
 import {
   address,
   makeAliveMessage,
   noBytes,
   SwimHarness,
   text,
-} from "../../support/cluster/swim-host.js";
+} from "../../support/cluster/swim-host.ts";
 
 const from = "10.0.0.2:7946";
 const timing = { ...timingProfiles.lan, probeInterval: 1e9, pushPullInterval: 1e9 };

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import type { SwimCounters, TrafficCounter } from "../../../src/swim/counters.js";
+import type { SwimCounters, TrafficCounter } from "../../../src/swim/counters.ts";
 import {
   address,
   makeAliveMessage,
@@ -7,7 +7,7 @@ import {
   noBytes,
   SwimHarness,
   text,
-} from "../../support/cluster/swim-host.js";
+} from "../../support/cluster/swim-host.ts";
 
 /** Returns the non-zero counts by kind. */
 function nonZeroCounts(counters: Readonly<Record<string, TrafficCounter>>): Record<string, number> {

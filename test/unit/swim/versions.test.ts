@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { findVersionMismatch, type NodeProtocolVersions } from "../../../src/swim/push-pull.js";
-import type { NodeState } from "../../../src/wire/swim-messages.js";
+import { findVersionMismatch, type NodeProtocolVersions } from "../../../src/swim/push-pull.ts";
+import type { NodeState } from "../../../src/wire/swim-messages.ts";
 
 function member(
   name: string,

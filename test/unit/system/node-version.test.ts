@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { isSupportedNodeVersion, minNodeVersion } from "../../../src/system/node-version.js";
+import { isSupportedNodeVersion, minNodeVersion } from "../../../src/system/node-version.ts";
 
 test.for([
   { version: "24.20.0", isSupported: false },

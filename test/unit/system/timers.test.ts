@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test, vi } from "vitest";
-import { resolvesWithin, scheduleAfterPoll } from "../../../src/system/timers.js";
+import { resolvesWithin, scheduleAfterPoll } from "../../../src/system/timers.ts";
 
 const countTimers = (): number =>
   process.getActiveResourcesInfo().filter((kind) => kind === "Timeout").length;

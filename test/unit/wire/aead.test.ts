@@ -1,11 +1,11 @@
 import { createCipheriv } from "node:crypto";
 import { describe, expect, test } from "vitest";
-import { decryptPayload, encryptionOverheadBytes, encryptPayload } from "../../../src/wire/aead.js";
-import { openPacket, sealPacket } from "../../../src/wire/envelope.js";
-import { AuthenticationError, DecodeError } from "../../../src/wire/errors.js";
-import { Keyring } from "../../../src/wire/keyring.js";
-import { StreamReader } from "../../../src/wire/stream.js";
-import { hex, loadVectors, unhex } from "./vectors.js";
+import { decryptPayload, encryptionOverheadBytes, encryptPayload } from "../../../src/wire/aead.ts";
+import { openPacket, sealPacket } from "../../../src/wire/envelope.ts";
+import { AuthenticationError, DecodeError } from "../../../src/wire/errors.ts";
+import { Keyring } from "../../../src/wire/keyring.ts";
+import { StreamReader } from "../../../src/wire/stream.ts";
+import { hex, loadVectors, unhex } from "./vectors.ts";
 
 interface Vector {
   readonly name: string;

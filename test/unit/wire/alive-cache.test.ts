@@ -1,8 +1,8 @@
 import { isDeepStrictEqual } from "node:util";
 import { describe, expect, test } from "vitest";
-import { packCompound } from "../../../src/wire/compound.js";
-import { decodePacket, encodePacketMessage } from "../../../src/wire/packet.js";
-import type { AliveMessage } from "../../../src/wire/swim-messages.js";
+import { packCompound } from "../../../src/wire/compound.ts";
+import { decodePacket, encodePacketMessage } from "../../../src/wire/packet.ts";
+import type { AliveMessage } from "../../../src/wire/swim-messages.ts";
 
 function createAlive(index: number): AliveMessage {
   return {

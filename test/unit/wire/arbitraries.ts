@@ -1,13 +1,13 @@
 import * as fc from "fast-check";
-import type { Bytes } from "../../../src/base/units.js";
-import { encodeQueryFilter } from "../../../src/wire/serf-codec.js";
-import type { QueryFilter, SerfMessage } from "../../../src/wire/serf-messages.js";
+import type { Bytes } from "../../../src/base/units.ts";
+import { encodeQueryFilter } from "../../../src/wire/serf-codec.ts";
+import type { QueryFilter, SerfMessage } from "../../../src/wire/serf-messages.ts";
 import type {
   PacketMessage,
   PushNodeState,
   StreamMessage,
-} from "../../../src/wire/swim-messages.js";
-import { decodeText } from "../../../src/wire/text.js";
+} from "../../../src/wire/swim-messages.ts";
+import { decodeText } from "../../../src/wire/text.ts";
 
 /** Like `fc.record`, but never generates null-prototype objects. */
 const record = <T>(model: { [K in keyof T]: fc.Arbitrary<T[K]> }): fc.Arbitrary<T> =>

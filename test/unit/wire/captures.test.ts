@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
-import { decryptPayload } from "../../../src/wire/aead.js";
-import { packCompound } from "../../../src/wire/compound.js";
-import { openPacket, sealPacket } from "../../../src/wire/envelope.js";
-import { compressFrame, decompressFrame } from "../../../src/wire/lzw.js";
-import { decodePacket, encodePacketMessage } from "../../../src/wire/packet.js";
+import { decryptPayload } from "../../../src/wire/aead.ts";
+import { packCompound } from "../../../src/wire/compound.ts";
+import { openPacket, sealPacket } from "../../../src/wire/envelope.ts";
+import { compressFrame, decompressFrame } from "../../../src/wire/lzw.ts";
+import { decodePacket, encodePacketMessage } from "../../../src/wire/packet.ts";
 import {
   decodeAckPayload,
   decodeSerfMessage,
@@ -11,10 +11,10 @@ import {
   encodeAckPayload,
   encodeSerfMessage,
   encodeTags,
-} from "../../../src/wire/serf-codec.js";
-import { encodeStreamMessage, StreamReader } from "../../../src/wire/stream.js";
-import type { PacketMessage, StreamMessage } from "../../../src/wire/swim-messages.js";
-import { type Capture, captureKeyring, hex, loadCaptures, unhex } from "./vectors.js";
+} from "../../../src/wire/serf-codec.ts";
+import { encodeStreamMessage, StreamReader } from "../../../src/wire/stream.ts";
+import type { PacketMessage, StreamMessage } from "../../../src/wire/swim-messages.ts";
+import { type Capture, captureKeyring, hex, loadCaptures, unhex } from "./vectors.ts";
 
 const captures = loadCaptures().map((capture, index) => ({
   ...capture,

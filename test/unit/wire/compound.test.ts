@@ -1,13 +1,13 @@
 import { describe, expect, test } from "vitest";
-import { InvariantError } from "../../../src/base/errors.js";
+import { InvariantError } from "../../../src/base/errors.ts";
 import {
   compoundOverheadBytes,
   compoundPartOverheadBytes,
   packCompound,
   unpackCompound,
-} from "../../../src/wire/compound.js";
-import { decodePacket } from "../../../src/wire/packet.js";
-import { hex, unhex } from "./vectors.js";
+} from "../../../src/wire/compound.ts";
+import { decodePacket } from "../../../src/wire/packet.ts";
+import { hex, unhex } from "./vectors.ts";
 
 const frame = (byte: number, length = 1): Uint8Array => new Uint8Array(length).fill(byte);
 

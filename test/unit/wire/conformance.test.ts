@@ -1,28 +1,28 @@
 import { describe, expect, test } from "vitest";
-import { InvariantError } from "../../../src/base/errors.js";
-import { packCompound } from "../../../src/wire/compound.js";
-import { openPacket, type PacketSealOptions, sealPacket } from "../../../src/wire/envelope.js";
-import { AuthenticationError, DecodeError } from "../../../src/wire/errors.js";
-import { Keyring } from "../../../src/wire/keyring.js";
-import { lzwCompress, lzwDecompress } from "../../../src/wire/lzw.js";
-import { MsgpackReader } from "../../../src/wire/msgpack-reader.js";
-import { MsgpackWriter } from "../../../src/wire/msgpack-writer.js";
-import { decodePacket, encodePacketMessage } from "../../../src/wire/packet.js";
+import { InvariantError } from "../../../src/base/errors.ts";
+import { packCompound } from "../../../src/wire/compound.ts";
+import { openPacket, type PacketSealOptions, sealPacket } from "../../../src/wire/envelope.ts";
+import { AuthenticationError, DecodeError } from "../../../src/wire/errors.ts";
+import { Keyring } from "../../../src/wire/keyring.ts";
+import { lzwCompress, lzwDecompress } from "../../../src/wire/lzw.ts";
+import { MsgpackReader } from "../../../src/wire/msgpack-reader.ts";
+import { MsgpackWriter } from "../../../src/wire/msgpack-writer.ts";
+import { decodePacket, encodePacketMessage } from "../../../src/wire/packet.ts";
 import {
   decodeSerfMessage,
   encodeAckPayload,
   encodeSerfMessage,
   encodeTags,
-} from "../../../src/wire/serf-codec.js";
-import type { QueryMessage, SerfPushPull } from "../../../src/wire/serf-messages.js";
-import { encodeStreamMessage, StreamReader } from "../../../src/wire/stream.js";
+} from "../../../src/wire/serf-codec.ts";
+import type { QueryMessage, SerfPushPull } from "../../../src/wire/serf-messages.ts";
+import { encodeStreamMessage, StreamReader } from "../../../src/wire/stream.ts";
 import type {
   AliveMessage,
   PacketMessage,
   PingMessage,
   PushPullMessage,
-} from "../../../src/wire/swim-messages.js";
-import { capturedKey, concat, hex, loadCaptures, loadVectors, unhex } from "./vectors.js";
+} from "../../../src/wire/swim-messages.ts";
+import { capturedKey, concat, hex, loadCaptures, loadVectors, unhex } from "./vectors.ts";
 
 /*
  * Byte-level compatibility with Serf and memberlist. Protocol behaviour is tested alongside each

@@ -4,11 +4,11 @@ import {
   openPacket,
   type PacketSealOptions,
   sealPacket,
-} from "../../../src/wire/envelope.js";
-import { AuthenticationError, DecodeError } from "../../../src/wire/errors.js";
-import { Keyring } from "../../../src/wire/keyring.js";
-import { compressFrame } from "../../../src/wire/lzw.js";
-import { capturedKey, hex, unhex } from "./vectors.js";
+} from "../../../src/wire/envelope.ts";
+import { AuthenticationError, DecodeError } from "../../../src/wire/errors.ts";
+import { Keyring } from "../../../src/wire/keyring.ts";
+import { compressFrame } from "../../../src/wire/lzw.ts";
+import { capturedKey, hex, unhex } from "./vectors.ts";
 
 const keyring = new Keyring([capturedKey]);
 const nonce = (): Uint8Array => unhex("000102030405060708090a0b");

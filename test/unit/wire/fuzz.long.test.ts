@@ -1,25 +1,25 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { openPacket } from "../../../src/wire/envelope.js";
-import { DecodeError } from "../../../src/wire/errors.js";
-import { Keyring } from "../../../src/wire/keyring.js";
+import { openPacket } from "../../../src/wire/envelope.ts";
+import { DecodeError } from "../../../src/wire/errors.ts";
+import { Keyring } from "../../../src/wire/keyring.ts";
 import {
   maxPacketDecompressedBytes,
   maxPacketErrors,
   maxPacketMessages,
-} from "../../../src/wire/limits.js";
-import { compressFrame, lzwCompress, lzwDecompress } from "../../../src/wire/lzw.js";
-import { decodePacket, encodePacketMessage } from "../../../src/wire/packet.js";
+} from "../../../src/wire/limits.ts";
+import { compressFrame, lzwCompress, lzwDecompress } from "../../../src/wire/lzw.ts";
+import { decodePacket, encodePacketMessage } from "../../../src/wire/packet.ts";
 import {
   decodeAckPayload,
   decodeQueryFilter,
   decodeSerfMessage,
   decodeTags,
   encodeSerfMessage,
-} from "../../../src/wire/serf-codec.js";
-import { encodeStreamMessage, StreamReader } from "../../../src/wire/stream.js";
-import { packetMessage, serfMessage, streamMessage } from "./arbitraries.js";
-import { capturedKey, concat, loadCaptures, unhex } from "./vectors.js";
+} from "../../../src/wire/serf-codec.ts";
+import { encodeStreamMessage, StreamReader } from "../../../src/wire/stream.ts";
+import { packetMessage, serfMessage, streamMessage } from "./arbitraries.ts";
+import { capturedKey, concat, loadCaptures, unhex } from "./vectors.ts";
 
 /* Fuzz tests: for any input, a decoder must either return or throw DecodeError. */
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { OperatorError } from "../../../src/base/errors.js";
-import { Keyring } from "../../../src/wire/keyring.js";
+import { OperatorError } from "../../../src/base/errors.ts";
+import { Keyring } from "../../../src/wire/keyring.ts";
 
 const key = (byte: number, length = 16): Uint8Array => new Uint8Array(length).fill(byte);
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { packCompound } from "../../../src/wire/compound.js";
+import { packCompound } from "../../../src/wire/compound.ts";
 import {
   maxEventSlots,
   maxPacketDecompressedBytes,
@@ -10,14 +10,14 @@ import {
   maxPushPullUserEvents,
   maxStreamBytes,
   maxStreamValueBytes,
-} from "../../../src/wire/limits.js";
-import { compressFrame, lzwCompress } from "../../../src/wire/lzw.js";
-import { MsgpackWriter } from "../../../src/wire/msgpack-writer.js";
-import { decodePacket, encodePacketMessage } from "../../../src/wire/packet.js";
-import { decodeSerfMessage, encodeSerfMessage } from "../../../src/wire/serf-codec.js";
-import type { SerfPushPull } from "../../../src/wire/serf-messages.js";
-import { encodeStreamMessage, StreamReader } from "../../../src/wire/stream.js";
-import { concat, unhex } from "./vectors.js";
+} from "../../../src/wire/limits.ts";
+import { compressFrame, lzwCompress } from "../../../src/wire/lzw.ts";
+import { MsgpackWriter } from "../../../src/wire/msgpack-writer.ts";
+import { decodePacket, encodePacketMessage } from "../../../src/wire/packet.ts";
+import { decodeSerfMessage, encodeSerfMessage } from "../../../src/wire/serf-codec.ts";
+import type { SerfPushPull } from "../../../src/wire/serf-messages.ts";
+import { encodeStreamMessage, StreamReader } from "../../../src/wire/stream.ts";
+import { concat, unhex } from "./vectors.ts";
 
 const empty = new Uint8Array(0);
 const nack = encodePacketMessage({ kind: "nack", seq: 1 });

@@ -1,8 +1,8 @@
 import { createHash } from "node:crypto";
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { lzwCompress, lzwDecompress } from "../../../src/wire/lzw.js";
-import { expectBytes, hex, loadVectors, unhex } from "./vectors.js";
+import { lzwCompress, lzwDecompress } from "../../../src/wire/lzw.ts";
+import { expectBytes, hex, loadVectors, unhex } from "./vectors.ts";
 
 interface Vector {
   readonly plain?: string;

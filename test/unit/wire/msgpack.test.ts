@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { InvariantError } from "../../../src/base/errors.js";
-import { DecodeError } from "../../../src/wire/errors.js";
+import { InvariantError } from "../../../src/base/errors.ts";
+import { DecodeError } from "../../../src/wire/errors.ts";
 import {
   getStructFieldCount,
   MsgpackReader,
@@ -8,9 +8,9 @@ import {
   maxU8,
   maxU32,
   StructFields,
-} from "../../../src/wire/msgpack-reader.js";
-import { MsgpackWriter } from "../../../src/wire/msgpack-writer.js";
-import { hex, loadVectors, unhex } from "./vectors.js";
+} from "../../../src/wire/msgpack-reader.ts";
+import { MsgpackWriter } from "../../../src/wire/msgpack-writer.ts";
+import { hex, loadVectors, unhex } from "./vectors.ts";
 
 interface EncodeVector {
   readonly value: string;

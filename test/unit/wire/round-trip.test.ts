@@ -1,10 +1,10 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { packCompound } from "../../../src/wire/compound.js";
-import { openPacket, sealPacket } from "../../../src/wire/envelope.js";
-import { Keyring } from "../../../src/wire/keyring.js";
-import { compressFrame } from "../../../src/wire/lzw.js";
-import { decodePacket, encodePacketMessage } from "../../../src/wire/packet.js";
+import { packCompound } from "../../../src/wire/compound.ts";
+import { openPacket, sealPacket } from "../../../src/wire/envelope.ts";
+import { Keyring } from "../../../src/wire/keyring.ts";
+import { compressFrame } from "../../../src/wire/lzw.ts";
+import { decodePacket, encodePacketMessage } from "../../../src/wire/packet.ts";
 import {
   decodeAckPayload,
   decodeQueryFilter,
@@ -14,8 +14,8 @@ import {
   encodeQueryFilter,
   encodeSerfMessage,
   encodeTags,
-} from "../../../src/wire/serf-codec.js";
-import { encodeStreamMessage, StreamReader } from "../../../src/wire/stream.js";
+} from "../../../src/wire/serf-codec.ts";
+import { encodeStreamMessage, StreamReader } from "../../../src/wire/stream.ts";
 import {
   coordinate,
   filter,
@@ -23,8 +23,8 @@ import {
   serfMessage,
   streamMessage,
   tagMap,
-} from "./arbitraries.js";
-import { capturedKey, unhex } from "./vectors.js";
+} from "./arbitraries.ts";
+import { capturedKey, unhex } from "./vectors.ts";
 
 const keyring = fc.constantFrom(undefined, new Keyring([capturedKey]));
 const nonce = (): Uint8Array => unhex("000102030405060708090a0b");

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { InvariantError } from "../../../src/base/errors.js";
-import { DecodeError } from "../../../src/wire/errors.js";
+import { InvariantError } from "../../../src/base/errors.ts";
+import { DecodeError } from "../../../src/wire/errors.ts";
 import {
   type CoordinateMessage,
   decodeAckPayload,
@@ -11,9 +11,9 @@ import {
   encodeQueryFilter,
   encodeSerfMessage,
   encodeTags,
-} from "../../../src/wire/serf-codec.js";
-import type { QueryFilter, QueryMessage, SerfMessage } from "../../../src/wire/serf-messages.js";
-import { concat, hex, loadVectors, unhex } from "./vectors.js";
+} from "../../../src/wire/serf-codec.ts";
+import type { QueryFilter, QueryMessage, SerfMessage } from "../../../src/wire/serf-messages.ts";
+import { concat, hex, loadVectors, unhex } from "./vectors.ts";
 
 interface Vector {
   readonly name: string;

@@ -1,13 +1,13 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { encryptPayload } from "../../../src/wire/aead.js";
-import type { PacketSecurityConfig } from "../../../src/wire/envelope.js";
-import { AuthenticationError, DecodeError } from "../../../src/wire/errors.js";
-import { Keyring } from "../../../src/wire/keyring.js";
-import { compressFrame } from "../../../src/wire/lzw.js";
-import { encodeStreamMessage, StreamReader } from "../../../src/wire/stream.js";
-import type { PushPullMessage, StreamMessage } from "../../../src/wire/swim-messages.js";
-import { capturedKey, concat, hex, unhex } from "./vectors.js";
+import { encryptPayload } from "../../../src/wire/aead.ts";
+import type { PacketSecurityConfig } from "../../../src/wire/envelope.ts";
+import { AuthenticationError, DecodeError } from "../../../src/wire/errors.ts";
+import { Keyring } from "../../../src/wire/keyring.ts";
+import { compressFrame } from "../../../src/wire/lzw.ts";
+import { encodeStreamMessage, StreamReader } from "../../../src/wire/stream.ts";
+import type { PushPullMessage, StreamMessage } from "../../../src/wire/swim-messages.ts";
+import { capturedKey, concat, hex, unhex } from "./vectors.ts";
 
 const keyring = new Keyring([capturedKey]);
 const nonce = (): Uint8Array => unhex("000102030405060708090a0b");

@@ -1,18 +1,18 @@
 import { describe, expect, test } from "vitest";
-import { packCompound } from "../../../src/wire/compound.js";
-import { openPacket, sealPacket } from "../../../src/wire/envelope.js";
-import { DecodeError } from "../../../src/wire/errors.js";
-import { compressFrame, decompressFrame } from "../../../src/wire/lzw.js";
-import { MsgpackReader } from "../../../src/wire/msgpack-reader.js";
-import { MsgpackWriter } from "../../../src/wire/msgpack-writer.js";
-import { decodePacket, encodePacketMessage } from "../../../src/wire/packet.js";
+import { packCompound } from "../../../src/wire/compound.ts";
+import { openPacket, sealPacket } from "../../../src/wire/envelope.ts";
+import { DecodeError } from "../../../src/wire/errors.ts";
+import { compressFrame, decompressFrame } from "../../../src/wire/lzw.ts";
+import { MsgpackReader } from "../../../src/wire/msgpack-reader.ts";
+import { MsgpackWriter } from "../../../src/wire/msgpack-writer.ts";
+import { decodePacket, encodePacketMessage } from "../../../src/wire/packet.ts";
 import {
   encodeStreamMessage,
   pushPullHeaderLayout,
   StreamReader,
-} from "../../../src/wire/stream.js";
-import type { PacketMessage, StreamMessage } from "../../../src/wire/swim-messages.js";
-import { hex, loadVectors, unhex } from "./vectors.js";
+} from "../../../src/wire/stream.ts";
+import type { PacketMessage, StreamMessage } from "../../../src/wire/swim-messages.ts";
+import { hex, loadVectors, unhex } from "./vectors.ts";
 
 interface Vector {
   readonly name: string;

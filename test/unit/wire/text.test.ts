@@ -1,8 +1,8 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { decodeText, encodeText } from "../../../src/wire/text.js";
-import { anyCharacter } from "../../support/arbitraries.js";
-import { hex, unhex } from "./vectors.js";
+import { decodeText, encodeText } from "../../../src/wire/text.ts";
+import { anyCharacter } from "../../support/arbitraries.ts";
+import { hex, unhex } from "./vectors.ts";
 
 describe("encodeText and decodeText", () => {
   test.for([

@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { expect } from "vitest";
-import type { Bytes } from "../../../src/base/units.js";
-import { Keyring } from "../../../src/wire/keyring.js";
+import type { Bytes } from "../../../src/base/units.ts";
+import { Keyring } from "../../../src/wire/keyring.ts";
 
 /** Loads a file of test vectors recorded from real Serf. */
 export function loadVectors<T>(file: string): T {

@@ -1,10 +1,10 @@
-import type { TrafficCounter, TrafficStats } from "../../../swim/counters.js";
+import type { TrafficCounter, TrafficStats } from "../../../swim/counters.ts";
 import {
   countByLabel,
   createMetricFamiliesFromFields,
   type MetricFamilies,
   type MetricValue,
-} from "./metric-family.js";
+} from "./metric-family.ts";
 
 const statuses = ["alive", "leaving", "left", "failed"] as const;
 

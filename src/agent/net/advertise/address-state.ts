@@ -1,5 +1,5 @@
-import type { Address } from "../../../base/cluster/address.js";
-import type { Bytes, Instant } from "../../../base/units.js";
+import type { Address } from "../../../base/cluster/address.ts";
+import type { Bytes, Instant } from "../../../base/units.ts";
 
 /** The states of an address that the host has not lost. */
 type HeldAddressState =

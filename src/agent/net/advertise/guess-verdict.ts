@@ -1,5 +1,5 @@
-import { isSameIp } from "../../../base/cluster/address.js";
-import type { Bytes } from "../../../base/units.js";
+import { isSameIp } from "../../../base/cluster/address.ts";
+import type { Bytes } from "../../../base/units.ts";
 
 /** What the probes of one agent on another host have shown. */
 export interface ReturnPathEvidence {

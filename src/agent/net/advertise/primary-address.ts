@@ -1,7 +1,7 @@
-import { isSameIp } from "../../../base/cluster/address.js";
-import { isIpInRanges, isRoutableIp } from "../../../base/cluster/ip-ranges.js";
-import type { Bytes } from "../../../base/units.js";
-import type { HostSubnet } from "../sockets/interfaces.js";
+import { isSameIp } from "../../../base/cluster/address.ts";
+import { isIpInRanges, isRoutableIp } from "../../../base/cluster/ip-ranges.ts";
+import type { Bytes } from "../../../base/units.ts";
+import type { HostSubnet } from "../sockets/interfaces.ts";
 
 /**
  * Returns the primary address of the network on which the host has the address `ip`, or undefined if

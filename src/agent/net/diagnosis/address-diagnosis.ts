@@ -5,15 +5,15 @@ import {
   isSameAddress,
   isSameIp,
   unmapIpv4,
-} from "../../../base/cluster/address.js";
+} from "../../../base/cluster/address.ts";
 import {
   type IpRange,
   isIpInRanges,
   isLoopbackIp,
   isUnspecifiedIp,
-} from "../../../base/cluster/ip-ranges.js";
-import type { Bytes } from "../../../base/units.js";
-import type { AddressDiagnosis } from "../../../observe/reachability.js";
+} from "../../../base/cluster/ip-ranges.ts";
+import type { Bytes } from "../../../base/units.ts";
+import type { AddressDiagnosis } from "../../../observe/reachability.ts";
 
 /** The agent's gossip addresses. */
 export interface LocalAddresses {

@@ -1,12 +1,12 @@
-import { formatIp } from "../../../base/cluster/address.js";
-import type { IpMatcher } from "../../../base/cluster/ip-ranges.js";
-import { type Millis, seconds } from "../../../base/units.js";
-import type { SeedProbe } from "../../../observe/reachability.js";
-import { raceTimeout } from "../../../system/timers.js";
-import type { Keyring } from "../../../wire/keyring.js";
-import { parseSeedCommand, resolveJoinTargets } from "../seeds/join-targets.js";
-import type { LocalAddresses } from "./address-diagnosis.js";
-import { diagnosePath, probeNetworkPath, reachabilityProbeTimeout } from "./reachability-probe.js";
+import { formatIp } from "../../../base/cluster/address.ts";
+import type { IpMatcher } from "../../../base/cluster/ip-ranges.ts";
+import { type Millis, seconds } from "../../../base/units.ts";
+import type { SeedProbe } from "../../../observe/reachability.ts";
+import { raceTimeout } from "../../../system/timers.ts";
+import type { Keyring } from "../../../wire/keyring.ts";
+import { parseSeedCommand, resolveJoinTargets } from "../seeds/join-targets.ts";
+import type { LocalAddresses } from "./address-diagnosis.ts";
+import { diagnosePath, probeNetworkPath, reachabilityProbeTimeout } from "./reachability-probe.ts";
 
 /** Maximum number of seeds to probe, and of addresses for each of them. */
 const [maxSeeds, maxAddresses] = [16, 4];

@@ -7,23 +7,23 @@ import {
   isSameIp,
   parseIp,
   unmapIpv4,
-} from "../../../base/cluster/address.js";
-import { type IpMatcher, isLoopbackIp, isUnspecifiedIp } from "../../../base/cluster/ip-ranges.js";
+} from "../../../base/cluster/address.ts";
+import { type IpMatcher, isLoopbackIp, isUnspecifiedIp } from "../../../base/cluster/ip-ranges.ts";
 import {
   asOperatorErrorOrRethrow,
   OperatorError,
   runIgnoringOperatorError,
   withErrorPrefixAsync,
-} from "../../../base/errors.js";
-import type { StructuredLogger } from "../../../base/log.js";
-import type { Bytes } from "../../../base/units.js";
-import { explainJoinFailure, type JoinResult } from "../../../swim/join.js";
+} from "../../../base/errors.ts";
+import type { StructuredLogger } from "../../../base/log.ts";
+import type { Bytes } from "../../../base/units.ts";
+import { explainJoinFailure, type JoinResult } from "../../../swim/join.ts";
 import {
   filterListenersByIp,
   readListeningSockets,
-} from "../../../system/network/listening-sockets.js";
-import { defaultGossipPort, parseHostIp, splitHostPort } from "../sockets/addresses.js";
-import { lookupHost, lookupSrv } from "../sockets/lookup.js";
+} from "../../../system/network/listening-sockets.ts";
+import { defaultGossipPort, parseHostIp, splitHostPort } from "../sockets/addresses.ts";
+import { lookupHost, lookupSrv } from "../sockets/lookup.ts";
 
 /** The result of a join. The join failed if `contacted` is 0. */
 export interface JoinOutcome {

@@ -1,10 +1,10 @@
 import { hostname } from "node:os";
-import type { Address } from "../../../base/cluster/address.js";
-import { getErrorMessage } from "../../../base/errors.js";
-import type { AgentComponent } from "../../component.js";
-import type { LogRouter } from "../../log/log-router.js";
-import type { PeerDiscoveryFunction } from "./join-targets.js";
-import type { MdnsDiscovery } from "./mdns.js";
+import type { Address } from "../../../base/cluster/address.ts";
+import { getErrorMessage } from "../../../base/errors.ts";
+import type { AgentComponent } from "../../component.ts";
+import type { LogRouter } from "../../log/log-router.ts";
+import type { PeerDiscoveryFunction } from "./join-targets.ts";
+import type { MdnsDiscovery } from "./mdns.ts";
 
 /** The settings that configure mDNS discovery. */
 interface DiscoverySettings {
@@ -49,7 +49,7 @@ export class MdnsComponent implements AgentComponent {
     const { live, logs, onResponder, serf } = this.#deps;
     const { discover: cluster, nodeName, ...settings } = live.settings;
     if (cluster === "") return;
-    const { startMdnsDiscovery } = await import("./mdns.js");
+    const { startMdnsDiscovery } = await import("./mdns.ts");
     const name = settings.mdnsInterface || settings.interface;
     if (name !== "")
       logs.forComponent("agent").info({}, `Starting mDNS listener on interface ${name}`);

@@ -1,9 +1,9 @@
-import { type Address, unmapIpv4 } from "../../../base/cluster/address.js";
-import { OperatorError } from "../../../base/errors.js";
-import { maxDnsNameLength } from "../../../base/text/dns-name.js";
-import type { Bytes } from "../../../base/units.js";
-import type { DnsQuestion } from "../../../dns/read-message.js";
-import type { DnsRecord } from "../../../dns/records.js";
+import { type Address, unmapIpv4 } from "../../../base/cluster/address.ts";
+import { OperatorError } from "../../../base/errors.ts";
+import { maxDnsNameLength } from "../../../base/text/dns-name.ts";
+import type { Bytes } from "../../../base/units.ts";
+import type { DnsQuestion } from "../../../dns/read-message.ts";
+import type { DnsRecord } from "../../../dns/records.ts";
 
 /** Maximum number of peers accepted from one packet. */
 const maxPeersPerPacket = 64;

@@ -8,22 +8,22 @@ import {
   formatAddress,
   isSameAddress,
   parseIp,
-} from "../../../base/cluster/address.js";
-import { OperatorError } from "../../../base/errors.js";
-import type { StructuredLogger } from "../../../base/log.js";
-import { type Bytes, type Millis, seconds } from "../../../base/units.js";
-import { emptyQuestionSection, readDnsHeader, readDnsMessage } from "../../../dns/read-message.js";
-import type { DnsRecord } from "../../../dns/records.js";
-import { encodeQuestionSection, writeDnsMessage } from "../../../dns/write-message.js";
-import { readInterfaces, tryReadInterfaces } from "../../../system/network/network-interfaces.js";
-import { describeSystemError } from "../../../system/system-errors.js";
-import type { PeerDiscoveryFunction } from "./join-targets.js";
+} from "../../../base/cluster/address.ts";
+import { OperatorError } from "../../../base/errors.ts";
+import type { StructuredLogger } from "../../../base/log.ts";
+import { type Bytes, type Millis, seconds } from "../../../base/units.ts";
+import { emptyQuestionSection, readDnsHeader, readDnsMessage } from "../../../dns/read-message.ts";
+import type { DnsRecord } from "../../../dns/records.ts";
+import { encodeQuestionSection, writeDnsMessage } from "../../../dns/write-message.ts";
+import { readInterfaces, tryReadInterfaces } from "../../../system/network/network-interfaces.ts";
+import { describeSystemError } from "../../../system/system-errors.ts";
+import type { PeerDiscoveryFunction } from "./join-targets.ts";
 import {
   createMdnsResponder,
   extractMdnsPeers,
   getMdnsServiceName,
   type MdnsAnnouncement,
-} from "./mdns-records.js";
+} from "./mdns-records.ts";
 
 /** How long to wait for responses. Later responses are included in the next poll. */
 const responseTimeout: Millis = 200;

@@ -1,4 +1,4 @@
-import { rpcLimits } from "../../../rpc/host.js";
+import { rpcLimits } from "../../../rpc/host.ts";
 
 /** The maximum number of concurrent connections of each kind. */
 export type ConnectionLimits = Readonly<typeof defaultLimits>;

@@ -1,24 +1,24 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
-import { formatHostPort, formatIp } from "../../../base/cluster/address.js";
-import { isLoopbackIp } from "../../../base/cluster/ip-ranges.js";
-import { OperatorError } from "../../../base/errors.js";
-import type { StructuredLogger } from "../../../base/log.js";
-import { classifyListenError, getErrnoCode } from "../../../base/system-errors.js";
-import { type Bytes, type Instant, type Millis, seconds } from "../../../base/units.js";
+import { formatHostPort, formatIp } from "../../../base/cluster/address.ts";
+import { isLoopbackIp } from "../../../base/cluster/ip-ranges.ts";
+import { OperatorError } from "../../../base/errors.ts";
+import type { StructuredLogger } from "../../../base/log.ts";
+import { classifyListenError, getErrnoCode } from "../../../base/system-errors.ts";
+import { type Bytes, type Instant, type Millis, seconds } from "../../../base/units.ts";
 import {
   type DnsClientInfo,
   type DnsResponse,
   type DnsZone,
   handleDnsQuery,
-} from "../../../dns/responder.js";
-import { ConnectionLimiter } from "../../../system/network/connection-limiter.js";
-import { describeSystemError } from "../../../system/system-errors.js";
-import type { TimeoutScheduler } from "../../../system/timers.js";
-import { IpStringCache } from "./ip-string-cache.js";
-import { bindUdp, retryOnPortConflict } from "./sockets.js";
-import { listUdpDestinations } from "./udp-destinations.js";
-import { type DatagramHandler, serveDatagrams, WildcardUdpListener } from "./wildcard-udp.js";
+} from "../../../dns/responder.ts";
+import { ConnectionLimiter } from "../../../system/network/connection-limiter.ts";
+import { describeSystemError } from "../../../system/system-errors.ts";
+import type { TimeoutScheduler } from "../../../system/timers.ts";
+import { IpStringCache } from "./ip-string-cache.ts";
+import { bindUdp, retryOnPortConflict } from "./sockets.ts";
+import { listUdpDestinations } from "./udp-destinations.ts";
+import { type DatagramHandler, serveDatagrams, WildcardUdpListener } from "./wildcard-udp.ts";
 
 /** Rate limit for DNS queries. Excess queries are dropped so that they cannot delay gossip. */
 const maxQueriesPerSecond = 10_000;

@@ -1,5 +1,5 @@
-import { type Address, formatIp, parseScopedIp, unmapIpv4 } from "../../../base/cluster/address.js";
-import type { Bytes } from "../../../base/units.js";
+import { type Address, formatIp, parseScopedIp, unmapIpv4 } from "../../../base/cluster/address.ts";
+import type { Bytes } from "../../../base/units.ts";
 
 /** Maximum number of cached parse results. The cache is cleared when it is full. */
 const maxCacheSize = 8_192;

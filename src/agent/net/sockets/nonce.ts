@@ -1,5 +1,5 @@
 import { randomFillSync } from "node:crypto";
-import type { Bytes } from "../../../base/units.js";
+import type { Bytes } from "../../../base/units.ts";
 
 const nonceBytes = 12;
 const poolBytes = 256 * nonceBytes;

@@ -1,6 +1,6 @@
-import { unmapIpv4 } from "../../../base/cluster/address.js";
-import type { Bytes } from "../../../base/units.js";
-import { readProcFileSync } from "../../../system/processes/processes.js";
+import { unmapIpv4 } from "../../../base/cluster/address.ts";
+import type { Bytes } from "../../../base/units.ts";
+import { readProcFileSync } from "../../../system/processes/processes.ts";
 
 /** A line of /proc/net/if_inet6. */
 interface Ipv6Entry {

@@ -1,16 +1,16 @@
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
-import { type Address, formatAddress, formatIp } from "../../../base/cluster/address.js";
-import { isUnspecifiedIp } from "../../../base/cluster/ip-ranges.js";
-import { OperatorError } from "../../../base/errors.js";
-import type { StructuredLogger } from "../../../base/log.js";
-import { classifyListenError, getErrnoCode } from "../../../base/system-errors.js";
-import type { Bytes } from "../../../base/units.js";
-import type { StreamId } from "../../../swim/host.js";
-import { ConnectionLimiter } from "../../../system/network/connection-limiter.js";
-import { describeSystemError } from "../../../system/system-errors.js";
-import type { ConnectionLimits } from "./connection-limits.js";
-import { IpStringCache } from "./ip-string-cache.js";
+import { type Address, formatAddress, formatIp } from "../../../base/cluster/address.ts";
+import { isUnspecifiedIp } from "../../../base/cluster/ip-ranges.ts";
+import { OperatorError } from "../../../base/errors.ts";
+import type { StructuredLogger } from "../../../base/log.ts";
+import { classifyListenError, getErrnoCode } from "../../../base/system-errors.ts";
+import type { Bytes } from "../../../base/units.ts";
+import type { StreamId } from "../../../swim/host.ts";
+import { ConnectionLimiter } from "../../../system/network/connection-limiter.ts";
+import { describeSystemError } from "../../../system/system-errors.ts";
+import type { ConnectionLimits } from "./connection-limits.ts";
+import { IpStringCache } from "./ip-string-cache.ts";
 
 /** Maximum time for a closed stream to flush its pending writes. */
 const flushTimeout = 10_000;

@@ -1,7 +1,7 @@
-import { formatIp, unmapIpv4 } from "../../../base/cluster/address.js";
-import { isLoopbackIp } from "../../../base/cluster/ip-ranges.js";
-import { tryReadInterfaces } from "../../../system/network/network-interfaces.js";
-import { readProcFile } from "../../../system/processes/processes.js";
+import { formatIp, unmapIpv4 } from "../../../base/cluster/address.ts";
+import { isLoopbackIp } from "../../../base/cluster/ip-ranges.ts";
+import { tryReadInterfaces } from "../../../system/network/network-interfaces.ts";
+import { readProcFile } from "../../../system/processes/processes.ts";
 
 /** The conventional address of a local name server. It is not assigned to any interface. */
 const stubResolverAddress = "127.0.0.53";

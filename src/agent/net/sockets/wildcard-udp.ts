@@ -1,7 +1,7 @@
 import type { RemoteInfo, Socket } from "node:dgram";
-import type { Instant, Millis } from "../../../base/units.js";
-import type { TimeoutScheduler } from "../../../system/timers.js";
-import { bindUdp } from "./sockets.js";
+import type { Instant, Millis } from "../../../base/units.ts";
+import type { TimeoutScheduler } from "../../../system/timers.ts";
+import { bindUdp } from "./sockets.ts";
 
 /** Receives a datagram. `reply` sends a datagram back to its sender. */
 export type DatagramHandler = (

@@ -1,16 +1,16 @@
-import { type Address, formatAddress, formatIp } from "../../../base/cluster/address.js";
-import type { IpMatcher } from "../../../base/cluster/ip-ranges.js";
-import type { Member } from "../../../base/cluster/member.js";
-import { setLruEntry } from "../../../base/collections.js";
-import type { StructuredLogger } from "../../../base/log.js";
-import { type Instant, type Millis, minutes } from "../../../base/units.js";
-import type { SourceFilter } from "../../../swim/host.js";
-import { RefusalWarningLimiter } from "./refusal-warning-limiter.js";
+import { type Address, formatAddress, formatIp } from "../../../base/cluster/address.ts";
+import type { IpMatcher } from "../../../base/cluster/ip-ranges.ts";
+import type { Member } from "../../../base/cluster/member.ts";
+import { setLruEntry } from "../../../base/collections.ts";
+import type { StructuredLogger } from "../../../base/log.ts";
+import { type Instant, type Millis, minutes } from "../../../base/units.ts";
+import type { SourceFilter } from "../../../swim/host.ts";
+import { RefusalWarningLimiter } from "./refusal-warning-limiter.ts";
 import {
   createGossipTrustMatcher,
   findAddressRefusal,
   type TrustSettings,
-} from "./trusted-networks.js";
+} from "./trusted-networks.ts";
 
 export interface GossipSourceFilterDeps {
   readonly log: StructuredLogger;

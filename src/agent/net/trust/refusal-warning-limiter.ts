@@ -1,5 +1,5 @@
-import { TokenBucket } from "../../../base/time/token-bucket.js";
-import { type Instant, type Millis, minutes } from "../../../base/units.js";
+import { TokenBucket } from "../../../base/time/token-bucket.ts";
+import { type Instant, type Millis, minutes } from "../../../base/units.ts";
 
 const repeatInterval: Millis = minutes(60);
 

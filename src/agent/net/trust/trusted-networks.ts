@@ -1,12 +1,12 @@
-import { formatIp } from "../../../base/cluster/address.js";
+import { formatIp } from "../../../base/cluster/address.ts";
 import {
   type IpMatcher,
   isIpInRanges,
   isPublicIp,
   parseIpRange,
-} from "../../../base/cluster/ip-ranges.js";
-import { OperatorError, withErrorPrefix } from "../../../base/errors.js";
-import type { Bytes } from "../../../base/units.js";
+} from "../../../base/cluster/ip-ranges.ts";
+import { OperatorError, withErrorPrefix } from "../../../base/errors.ts";
+import type { Bytes } from "../../../base/units.ts";
 
 export interface TrustSettings {
   readonly encryptKey: string;

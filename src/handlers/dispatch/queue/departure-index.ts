@@ -1,6 +1,6 @@
-import { groupBy } from "../../../base/collections.js";
-import type { Change } from "../change.js";
-import type { ChangeDelivery } from "../delivery.js";
+import { groupBy } from "../../../base/collections.ts";
+import type { Change } from "../change.ts";
+import type { ChangeDelivery } from "../delivery.ts";
 
 /**
  * Finds the departures that would undo a join if they were delivered after it. A script removes a

@@ -1,8 +1,8 @@
-import { groupBy } from "../../../base/collections.js";
-import type { QueryEvent, UserEvent } from "../../../serf/events.js";
-import type { LamportTime } from "../../../wire/serf-messages.js";
-import { type Arrival, isNonEmpty, MessageDelivery } from "../delivery.js";
-import { type Handler, isOrdered } from "../handler.js";
+import { groupBy } from "../../../base/collections.ts";
+import type { QueryEvent, UserEvent } from "../../../serf/events.ts";
+import type { LamportTime } from "../../../wire/serf-messages.ts";
+import { type Arrival, isNonEmpty, MessageDelivery } from "../delivery.ts";
+import { type Handler, isOrdered } from "../handler.ts";
 
 /** For each script, and for user events and queries separately. */
 const limits = {

@@ -1,10 +1,10 @@
-import { groupBy } from "../../../base/collections.js";
-import { type Instant, type Millis, seconds } from "../../../base/units.js";
-import { type DispatchContext, findLockHolder, immediately } from "../context.js";
-import type { Delivery, MessageDelivery } from "../delivery.js";
-import { type Handler, isOrdered } from "../handler.js";
-import { isEventHandlerSpec } from "../handler-spec.js";
-import type { CompletedRun } from "../script-runner.js";
+import { groupBy } from "../../../base/collections.ts";
+import { type Instant, type Millis, seconds } from "../../../base/units.ts";
+import { type DispatchContext, findLockHolder, immediately } from "../context.ts";
+import type { Delivery, MessageDelivery } from "../delivery.ts";
+import { type Handler, isOrdered } from "../handler.ts";
+import { isEventHandlerSpec } from "../handler-spec.ts";
+import type { CompletedRun } from "../script-runner.ts";
 
 /** How long after a script's exit its next user event waits for what it has left running. */
 const maxBackgroundWait: Millis = seconds(10);

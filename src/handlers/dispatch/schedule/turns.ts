@@ -1,4 +1,4 @@
-import type { MemberEventKind } from "../../../base/cluster/member.js";
+import type { MemberEventKind } from "../../../base/cluster/member.ts";
 import {
   type Batch,
   type ChangeDelivery,
@@ -6,8 +6,8 @@ import {
   isChange,
   isMessage,
   isPoolChange,
-} from "../delivery.js";
-import { isStateHandler } from "../handler.js";
+} from "../delivery.ts";
+import { isStateHandler } from "../handler.ts";
 
 /** What a group remembers of its last turn, so that no kind of work starves another. */
 export interface TurnHistory {

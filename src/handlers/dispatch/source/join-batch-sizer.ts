@@ -1,6 +1,6 @@
-import { type Millis, seconds } from "../../../base/units.js";
-import type { Batch, ChangeDelivery } from "../delivery.js";
-import type { Handler } from "../handler.js";
+import { type Millis, seconds } from "../../../base/units.ts";
+import type { Batch, ChangeDelivery } from "../delivery.ts";
+import type { Handler } from "../handler.ts";
 
 /** The limit that follows from a handler's last large batch. */
 interface Estimate {

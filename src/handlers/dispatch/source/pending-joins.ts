@@ -1,7 +1,7 @@
-import { groupBy } from "../../../base/collections.js";
-import type { DispatchContext } from "../context.js";
-import type { ChangeDelivery } from "../delivery.js";
-import type { Handler } from "../handler.js";
+import { groupBy } from "../../../base/collections.ts";
+import type { DispatchContext } from "../context.ts";
+import type { ChangeDelivery } from "../delivery.ts";
+import type { Handler } from "../handler.ts";
 
 /** Tells from a group's backlog how far its scripts have got with adding the current servers. */
 export class PendingJoins {

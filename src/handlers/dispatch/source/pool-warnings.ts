@@ -1,8 +1,8 @@
-import type { Member } from "../../../base/cluster/member.js";
-import type { PoolController } from "../../../base/cluster/pool-handlers.js";
-import { type DispatchContext, listAlive } from "../context.js";
-import type { Handler } from "../handler.js";
-import { matchesStateFilter, type StateHandlerSpec } from "../handler-spec.js";
+import type { Member } from "../../../base/cluster/member.ts";
+import type { PoolController } from "../../../base/cluster/pool-handlers.ts";
+import { type DispatchContext, listAlive } from "../context.ts";
+import type { Handler } from "../handler.ts";
+import { matchesStateFilter, type StateHandlerSpec } from "../handler-spec.ts";
 
 /** Says once that handlers miss members which they would get without the pool. */
 export class PoolWarnings {

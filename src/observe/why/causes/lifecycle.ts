@@ -1,8 +1,8 @@
-import type { WallTime } from "../../event-history.js";
-import type { DiagnosisRule, DiagnosisRuleResult } from "../diagnosis.js";
-import type { IncidentEvidence } from "../evidence.js";
-import { isJoinEvent } from "../incident.js";
-import { getReporterNames, type ReportedEvent } from "../member-report.js";
+import type { WallTime } from "../../event-history.ts";
+import type { DiagnosisRule, DiagnosisRuleResult } from "../diagnosis.ts";
+import type { IncidentEvidence } from "../evidence.ts";
+import { isJoinEvent } from "../incident.ts";
+import { getReporterNames, type ReportedEvent } from "../member-report.ts";
 
 /**
  * A diagnosis rule for a member that rejoined. `departure` is the diagnosis of its earlier leave or

@@ -1,9 +1,9 @@
-import { countOccurrences } from "../../../base/collections.js";
-import { compareStrings } from "../../../base/text/compare-strings.js";
-import type { DiagnosisRule } from "../diagnosis.js";
-import type { IncidentEvidence } from "../evidence.js";
-import { countEventOccurrences, getReporterNames, type MemberReport } from "../member-report.js";
-import { describeLastAck } from "./process.js";
+import { countOccurrences } from "../../../base/collections.ts";
+import { compareStrings } from "../../../base/text/compare-strings.ts";
+import type { DiagnosisRule } from "../diagnosis.ts";
+import type { IncidentEvidence } from "../evidence.ts";
+import { countEventOccurrences, getReporterNames, type MemberReport } from "../member-report.ts";
+import { describeLastAck } from "./process.ts";
 
 /**
  * Matches outbound packet loss: the diagnosed member learned that it was suspected, but no peer

@@ -1,6 +1,6 @@
-import type { DiagnosisRule, DiagnosisRuleResult, ExplanationFormatter } from "../diagnosis.js";
-import type { IncidentEvidence } from "../evidence.js";
-import { countEventOccurrences, getReporterNames, type ReportedEvent } from "../member-report.js";
+import type { DiagnosisRule, DiagnosisRuleResult, ExplanationFormatter } from "../diagnosis.ts";
+import type { IncidentEvidence } from "../evidence.ts";
+import { countEventOccurrences, getReporterNames, type ReportedEvent } from "../member-report.ts";
 
 /**
  * Matches a false positive: only one peer suspected the diagnosed member, and that peer was itself

@@ -1,6 +1,6 @@
-import type { DiagnosisRule, ExplanationFormatter } from "../diagnosis.js";
-import type { IncidentEvidence } from "../evidence.js";
-import { countEventOccurrences, getReporterNames, type ReportedEvent } from "../member-report.js";
+import type { DiagnosisRule, ExplanationFormatter } from "../diagnosis.ts";
+import type { IncidentEvidence } from "../evidence.ts";
+import { countEventOccurrences, getReporterNames, type ReportedEvent } from "../member-report.ts";
 
 /** Matches a dead process on a live host, which refuses connections to the gossip port. */
 export const diagnoseProcessDown: DiagnosisRule = (evidence, fmt, name) => {

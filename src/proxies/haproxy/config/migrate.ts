@@ -1,4 +1,4 @@
-import { getSlotOptions, isFreeSlot, minSlots, parseUnrecordedSlot } from "./server-lines.js";
+import { getSlotOptions, isFreeSlot, minSlots, parseUnrecordedSlot } from "./server-lines.ts";
 
 /**
  * Returns the slots of a block without a record. Only a free slot shows that an earlier release has

@@ -1,4 +1,4 @@
-import { parseUnixSocketPath } from "../config/parsed-config.js";
+import { parseUnixSocketPath } from "../config/parsed-config.ts";
 
 /** Command-line options that take an argument. */
 const optionsWithValue = new Set(["-C", "-L", "-N", "-S", "-cc", "-f", "-m", "-n", "-p", "-x"]);

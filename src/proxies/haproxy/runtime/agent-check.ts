@@ -4,8 +4,8 @@
 // determines its state. A server out of rotation has its agent check disabled, so that the agent
 // cannot bring it back.
 
-import { getOptionValue } from "../config/server-options.js";
-import type { HaproxyObservation, HaproxyServer } from "./live-server.js";
+import { getOptionValue } from "../config/server-options.ts";
+import type { HaproxyObservation, HaproxyServer } from "./live-server.ts";
 
 /** Reports the servers that are under the control of their agent as ready. */
 export class AgentCheckTracker {

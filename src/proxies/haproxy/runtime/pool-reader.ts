@@ -1,6 +1,6 @@
-import type { HaproxyObservation } from "./live-server.js";
-import { completeObservation, type HaproxyPoolLayout, readPools } from "./observe.js";
-import type { RuntimeSocket } from "./sockets.js";
+import type { HaproxyObservation } from "./live-server.ts";
+import { completeObservation, type HaproxyPoolLayout, readPools } from "./observe.ts";
+import type { RuntimeSocket } from "./sockets.ts";
 
 /**
  * Reads the servers of a running HAProxy. Each backend takes two commands, so the servers of the

@@ -8,9 +8,9 @@
  *
  * A weight change requeues a server, so the weight is lowered by one and restored.
  */
-import type { HaproxyServer } from "./live-server.js";
-import type { PoolPlanInput, ServerSlot } from "./server-slots.js";
-import type { SlotAction } from "./slot-action.js";
+import type { HaproxyServer } from "./live-server.ts";
+import type { PoolPlanInput, ServerSlot } from "./server-slots.ts";
+import type { SlotAction } from "./slot-action.ts";
 
 /**
  * Maximum number of servers to requeue per plan. On a standby balancer no server is ever used, so

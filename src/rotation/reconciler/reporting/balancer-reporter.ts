@@ -1,37 +1,37 @@
-import { diffByIdentity, groupBy } from "../../../base/collections.js";
-import { compareStrings } from "../../../base/text/compare-strings.js";
-import type { Instant, Millis } from "../../../base/units.js";
+import { diffByIdentity, groupBy } from "../../../base/collections.ts";
+import { compareStrings } from "../../../base/text/compare-strings.ts";
+import type { Instant, Millis } from "../../../base/units.ts";
 import {
   type BalancerReconciledEvent,
   maxMemberNamesPerEvent,
-} from "../../../observe/agent-event.js";
-import type { DesiredState, MemberRejection } from "../../model/desired-state.js";
-import type { LiveServer, ProxyObservation } from "../../model/live-state.js";
-import type { MembershipView } from "../../model/membership-view.js";
-import { explainDelay } from "../../model/verdict.js";
-import type { PolicyDecision } from "../../policy/decision.js";
-import type { AuditLog } from "../../report/audit-log.js";
+} from "../../../observe/agent-event.ts";
+import type { DesiredState, MemberRejection } from "../../model/desired-state.ts";
+import type { LiveServer, ProxyObservation } from "../../model/live-state.ts";
+import type { MembershipView } from "../../model/membership-view.ts";
+import { explainDelay } from "../../model/verdict.ts";
+import type { PolicyDecision } from "../../policy/decision.ts";
+import type { AuditLog } from "../../report/audit-log.ts";
 import type {
   BalancerCondition,
   BalancerStatus,
   DrainResponse,
   PoolStatus,
   ReconcileSummary,
-} from "../../report/status.js";
-import type { ReconcileLoop } from "../reconcile-loop.js";
+} from "../../report/status.ts";
+import type { ReconcileLoop } from "../reconcile-loop.ts";
 import {
   type BalancerContext,
   getResultError,
   type ReconcileRecorder,
   type ReconcileResult,
-} from "../reconcile-run.js";
-import type { VerdictInputs } from "./pool-judge.js";
-import { RejectionLogLimiter } from "./rejection-log-limiter.js";
-import { ServerChangeTimes } from "./server-change-times.js";
-import { ServiceLog } from "./service-log.js";
-import { type JudgedService, type ServiceInputs, ServiceTracker } from "./service-tracker.js";
-import { VerdictTable } from "./verdict-table.js";
-import { WarningLog } from "./warning-log.js";
+} from "../reconcile-run.ts";
+import type { VerdictInputs } from "./pool-judge.ts";
+import { RejectionLogLimiter } from "./rejection-log-limiter.ts";
+import { ServerChangeTimes } from "./server-change-times.ts";
+import { ServiceLog } from "./service-log.ts";
+import { type JudgedService, type ServiceInputs, ServiceTracker } from "./service-tracker.ts";
+import { VerdictTable } from "./verdict-table.ts";
+import { WarningLog } from "./warning-log.ts";
 
 /**
  * Maximum length of a cause or error in the event history. The log and the status have the full

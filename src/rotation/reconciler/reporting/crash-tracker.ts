@@ -1,4 +1,4 @@
-import type { ServiceFacts } from "../../report/service-cause.js";
+import type { ServiceFacts } from "../../report/service-cause.ts";
 
 /**
  * Decides whether members that left without draining have emptied their service.

@@ -1,7 +1,7 @@
-import { hasLeftUndrained } from "../../../base/cluster/departure.js";
-import { getReadiness } from "../../../base/cluster/readiness.js";
-import type { LbMember, MembershipView } from "../../model/membership-view.js";
-import { indexMembers } from "./pool-judge.js";
+import { hasLeftUndrained } from "../../../base/cluster/departure.ts";
+import { getReadiness } from "../../../base/cluster/readiness.ts";
+import type { LbMember, MembershipView } from "../../model/membership-view.ts";
+import { indexMembers } from "./pool-judge.ts";
 
 /**
  * Remembers the members that were starting when the balancer first saw them, and have not been ready

@@ -1,6 +1,6 @@
-import { isDrainingOrInMaintenance } from "../../../base/cluster/member.js";
-import { getServerKey } from "../../../base/cluster/pool-handlers.js";
-import { groupBy, indexBy, weakMemoize } from "../../../base/collections.js";
+import { isDrainingOrInMaintenance } from "../../../base/cluster/member.ts";
+import { getServerKey } from "../../../base/cluster/pool-handlers.ts";
+import { groupBy, indexBy, weakMemoize } from "../../../base/collections.ts";
 import {
   type DesiredPool,
   type DesiredServer,
@@ -8,9 +8,9 @@ import {
   getServerDegradation,
   listPoolServers,
   receivesTraffic,
-} from "../../model/desired-state.js";
-import { getAddressKey, type LiveServer } from "../../model/live-state.js";
-import type { LbMember, MembershipView } from "../../model/membership-view.js";
+} from "../../model/desired-state.ts";
+import { getAddressKey, type LiveServer } from "../../model/live-state.ts";
+import type { LbMember, MembershipView } from "../../model/membership-view.ts";
 import {
   compareBySeverity,
   getTrafficState,
@@ -20,8 +20,8 @@ import {
   type ServerFacts,
   type TrafficState,
   trafficStates,
-} from "../../model/verdict.js";
-import type { ProxySnapshot, ServerIdentity } from "../drain-tracker.js";
+} from "../../model/verdict.ts";
+import type { ProxySnapshot, ServerIdentity } from "../drain-tracker.ts";
 
 /** Everything that the verdicts depend on. Each value is replaced when it changes. */
 export interface VerdictInputs {

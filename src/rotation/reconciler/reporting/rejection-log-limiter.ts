@@ -1,5 +1,5 @@
-import { type Instant, type Millis, minutes } from "../../../base/units.js";
-import type { MemberRejection } from "../../model/desired-state.js";
+import { type Instant, type Millis, minutes } from "../../../base/units.ts";
+import type { MemberRejection } from "../../model/desired-state.ts";
 
 /** Minimum interval between log lines about the same member. */
 const logInterval: Millis = minutes(1);

@@ -1,9 +1,9 @@
-import { getServerKey } from "../../../base/cluster/pool-handlers.js";
-import { diffByIdentity, groupBy, indexBy } from "../../../base/collections.js";
-import type { DesiredPool, DesiredServer, DesiredState } from "../../model/desired-state.js";
-import type { LiveServer } from "../../model/live-state.js";
-import { isActive } from "../../model/verdict.js";
-import type { ServerIdentity } from "../drain-tracker.js";
+import { getServerKey } from "../../../base/cluster/pool-handlers.ts";
+import { diffByIdentity, groupBy, indexBy } from "../../../base/collections.ts";
+import type { DesiredPool, DesiredServer, DesiredState } from "../../model/desired-state.ts";
+import type { LiveServer } from "../../model/live-state.ts";
+import { isActive } from "../../model/verdict.ts";
+import type { ServerIdentity } from "../drain-tracker.ts";
 
 /** A balancer's desired and live state. Each value is replaced when it changes. */
 interface BalancerState {

@@ -1,9 +1,9 @@
-import { type Instant, type Millis, seconds } from "../../../base/units.js";
-import type { ServiceState } from "../../model/service-health.js";
-import type { ServiceHealth } from "../../report/status.js";
-import type { BalancerContext } from "../reconcile-run.js";
-import { noDeadline } from "../scheduler.js";
-import type { JudgedService } from "./service-tracker.js";
+import { type Instant, type Millis, seconds } from "../../../base/units.ts";
+import type { ServiceState } from "../../model/service-health.ts";
+import type { ServiceHealth } from "../../report/status.ts";
+import type { BalancerContext } from "../reconcile-run.ts";
+import { noDeadline } from "../scheduler.ts";
+import type { JudgedService } from "./service-tracker.ts";
 
 /** Supplies the current services, and the cause of a state once it is to be logged. */
 export interface ServiceSource {

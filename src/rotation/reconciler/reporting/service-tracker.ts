@@ -1,25 +1,25 @@
-import { hasLeftUndrained } from "../../../base/cluster/departure.js";
-import { getMemoizedServerKey } from "../../../base/cluster/pool-handlers.js";
-import { groupBy } from "../../../base/collections.js";
-import { compareStrings } from "../../../base/text/compare-strings.js";
-import type { BalancerConfig } from "../../config/config.js";
-import { findPoolConfig } from "../../config/service-pools.js";
-import { getBalancerTraits } from "../../model/balancer-traits.js";
+import { hasLeftUndrained } from "../../../base/cluster/departure.ts";
+import { getMemoizedServerKey } from "../../../base/cluster/pool-handlers.ts";
+import { groupBy } from "../../../base/collections.ts";
+import { compareStrings } from "../../../base/text/compare-strings.ts";
+import type { BalancerConfig } from "../../config/config.ts";
+import { findPoolConfig } from "../../config/service-pools.ts";
+import { getBalancerTraits } from "../../model/balancer-traits.ts";
 import {
   type DesiredPool,
   getServerDegradation,
   indexPoolServers,
-} from "../../model/desired-state.js";
-import { formatServiceLabel, selectReportingTag } from "../../model/emptied-service.js";
-import type { LiveServer } from "../../model/live-state.js";
-import type { LbMember, MembershipView } from "../../model/membership-view.js";
-import { matchesSelector, type TagSelector } from "../../model/selector.js";
-import { classifyServer, isFailedStart, judgeService } from "../../model/service-health.js";
-import { listUndrainedMembers } from "../../model/undrained-members.js";
-import type { ServiceFacts } from "../../report/service-cause.js";
-import { CrashTracker } from "./crash-tracker.js";
-import { NeverReadyTracker } from "./never-ready-tracker.js";
-import { indexMembers, type VerdictInputs } from "./pool-judge.js";
+} from "../../model/desired-state.ts";
+import { formatServiceLabel, selectReportingTag } from "../../model/emptied-service.ts";
+import type { LiveServer } from "../../model/live-state.ts";
+import type { LbMember, MembershipView } from "../../model/membership-view.ts";
+import { matchesSelector, type TagSelector } from "../../model/selector.ts";
+import { classifyServer, isFailedStart, judgeService } from "../../model/service-health.ts";
+import { listUndrainedMembers } from "../../model/undrained-members.ts";
+import type { ServiceFacts } from "../../report/service-cause.ts";
+import { CrashTracker } from "./crash-tracker.ts";
+import { NeverReadyTracker } from "./never-ready-tracker.ts";
+import { indexMembers, type VerdictInputs } from "./pool-judge.ts";
 
 /** One service and its state. */
 export interface JudgedService extends ServiceFacts {

@@ -1,28 +1,28 @@
-import { isDrainingOrInMaintenance } from "../../../base/cluster/member.js";
-import { groupBy, indexBy } from "../../../base/collections.js";
-import { type BalancerConfig, hasServicePort } from "../../config/config.js";
-import { getPoolMatcher } from "../../config/service-pools.js";
-import { getBalancerTraits } from "../../model/balancer-traits.js";
+import { isDrainingOrInMaintenance } from "../../../base/cluster/member.ts";
+import { groupBy, indexBy } from "../../../base/collections.ts";
+import { type BalancerConfig, hasServicePort } from "../../config/config.ts";
+import { getPoolMatcher } from "../../config/service-pools.ts";
+import { getBalancerTraits } from "../../model/balancer-traits.ts";
 import {
   type DesiredPool,
   getServerDegradation,
   serviceClaimsPool,
-} from "../../model/desired-state.js";
-import { findEmptiedService } from "../../model/emptied-service.js";
-import { getAddressKey, type LiveServer } from "../../model/live-state.js";
-import { sanitizeLine } from "../../model/validation.js";
-import { compareBySeverity, type MemberVerdict, trafficStates } from "../../model/verdict.js";
-import { explainService } from "../../report/service-cause.js";
+} from "../../model/desired-state.ts";
+import { findEmptiedService } from "../../model/emptied-service.ts";
+import { getAddressKey, type LiveServer } from "../../model/live-state.ts";
+import { sanitizeLine } from "../../model/validation.ts";
+import { compareBySeverity, type MemberVerdict, trafficStates } from "../../model/verdict.ts";
+import { explainService } from "../../report/service-cause.ts";
 import type {
   DrainResponse,
   PoolStatus,
   ServerStatus,
   ServiceHealth,
-} from "../../report/status.js";
-import type { DrainDeadlines } from "../drain-deadlines.js";
-import { type JudgedServer, PoolJudge, type Selection, type VerdictInputs } from "./pool-judge.js";
-import type { ServerChangeTimes } from "./server-change-times.js";
-import type { JudgedService } from "./service-tracker.js";
+} from "../../report/status.ts";
+import type { DrainDeadlines } from "../drain-deadlines.ts";
+import { type JudgedServer, PoolJudge, type Selection, type VerdictInputs } from "./pool-judge.ts";
+import type { ServerChangeTimes } from "./server-change-times.ts";
+import type { JudgedService } from "./service-tracker.ts";
 
 interface Verdicts {
   readonly pools: readonly PoolStatus[];

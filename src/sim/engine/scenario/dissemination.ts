@@ -1,5 +1,5 @@
-import type { Instant } from "../../../base/units.js";
-import { computeQuantile, sumBy, toPercentileCurve } from "./quantiles.js";
+import type { Instant } from "../../../base/units.ts";
+import { computeQuantile, sumBy, toPercentileCurve } from "./quantiles.ts";
 
 export type DisseminationReport = ReturnType<DisseminationTracker["report"]>;
 export type CombinedDisseminationReport = ReturnType<typeof aggregateDisseminationStats>;

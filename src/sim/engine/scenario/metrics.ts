@@ -1,8 +1,8 @@
-import type { Instant, Millis } from "../../../base/units.js";
-import type { SerfEvent } from "../../../serf/events.js";
-import type { ClusterSimulator, SimulationObserver } from "../cluster-simulator.js";
-import type { SimProcess } from "../sim-process.js";
-import { DisseminationTracker } from "./dissemination.js";
+import type { Instant, Millis } from "../../../base/units.ts";
+import type { SerfEvent } from "../../../serf/events.ts";
+import type { ClusterSimulator, SimulationObserver } from "../cluster-simulator.ts";
+import type { SimProcess } from "../sim-process.ts";
+import { DisseminationTracker } from "./dissemination.ts";
 
 /**
  * Counts false positives: the members wrongly declared failed, and the number of times that a node

@@ -1,16 +1,16 @@
-import { assert } from "../../../base/errors.js";
-import { type RandomSource, randomIntBelow, SeededRandom, shuffle } from "../../../base/random.js";
-import { type Instant, type Millis, seconds } from "../../../base/units.js";
-import type { Serf } from "../../../serf/serf.js";
-import type { TimingProfile } from "../../../swim/config.js";
-import { computeMinSuspicionTimeout } from "../../../swim/scaling.js";
-import { encodeText } from "../../../wire/text.js";
-import { ClusterSimulator, type SimNode } from "../cluster-simulator.js";
-import type { NetworkConditions } from "../network.js";
-import type { SimProcess } from "../sim-process.js";
-import { aggregateDisseminationStats, type DisseminationTracker } from "./dissemination.js";
-import { ScenarioMetrics } from "./metrics.js";
-import { TrafficMeter, type TrafficRate } from "./traffic.js";
+import { assert } from "../../../base/errors.ts";
+import { type RandomSource, randomIntBelow, SeededRandom, shuffle } from "../../../base/random.ts";
+import { type Instant, type Millis, seconds } from "../../../base/units.ts";
+import type { Serf } from "../../../serf/serf.ts";
+import type { TimingProfile } from "../../../swim/config.ts";
+import { computeMinSuspicionTimeout } from "../../../swim/scaling.ts";
+import { encodeText } from "../../../wire/text.ts";
+import { ClusterSimulator, type SimNode } from "../cluster-simulator.ts";
+import type { NetworkConditions } from "../network.ts";
+import type { SimProcess } from "../sim-process.ts";
+import { aggregateDisseminationStats, type DisseminationTracker } from "./dissemination.ts";
+import { ScenarioMetrics } from "./metrics.ts";
+import { TrafficMeter, type TrafficRate } from "./traffic.ts";
 
 /**
  * The parameters of a simulation run: the cluster, its faults and how long it is observed. The same

@@ -1,13 +1,13 @@
-import type { CombinedDisseminationReport, DisseminationReport } from "./dissemination.js";
+import type { CombinedDisseminationReport, DisseminationReport } from "./dissemination.ts";
 import {
   computeMedianMinMax,
   computePercentiles,
   type PercentileCurve,
   sortDefinedValues,
   sumBy,
-} from "./quantiles.js";
-import type { ScenarioReport } from "./run.js";
-import { mapTrafficMetrics } from "./traffic.js";
+} from "./quantiles.ts";
+import type { ScenarioReport } from "./run.ts";
+import { mapTrafficMetrics } from "./traffic.ts";
 
 export type ClusterSizeSummary = ReturnType<typeof summariseRuns>;
 export type DisseminationSummary = ReturnType<typeof summariseDissemination>;

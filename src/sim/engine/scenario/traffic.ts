@@ -1,5 +1,5 @@
-import type { Instant, Millis } from "../../../base/units.js";
-import type { ClusterSimulator } from "../cluster-simulator.js";
+import type { Instant, Millis } from "../../../base/units.ts";
+import type { ClusterSimulator } from "../cluster-simulator.ts";
 
 /** Combined size of the IPv4 and UDP headers. */
 const packetHeaderBytes = 28;

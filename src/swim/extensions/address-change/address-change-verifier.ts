@@ -1,10 +1,10 @@
-import { type Address, formatAddress, isSameAddress } from "../../../base/cluster/address.js";
-import { setLruEntry } from "../../../base/collections.js";
-import { type Instant, minutes } from "../../../base/units.js";
-import type { AliveMessage } from "../../../wire/swim-messages.js";
-import type { SwimBaseContext } from "../../base-context.js";
-import type { ReadonlyMemberRecord, SwimMember } from "../../members/member.js";
-import { type NodeIdentityProbe, probeNameAtAddresses } from "./name-probe.js";
+import { type Address, formatAddress, isSameAddress } from "../../../base/cluster/address.ts";
+import { setLruEntry } from "../../../base/collections.ts";
+import { type Instant, minutes } from "../../../base/units.ts";
+import type { AliveMessage } from "../../../wire/swim-messages.ts";
+import type { SwimBaseContext } from "../../base-context.ts";
+import type { ReadonlyMemberRecord, SwimMember } from "../../members/member.ts";
+import { type NodeIdentityProbe, probeNameAtAddresses } from "./name-probe.ts";
 
 /**
  * Maximum number of concurrent address verifications. Further alive messages that change an address

@@ -1,10 +1,10 @@
-import { type Address, isSameAddress } from "../../../base/cluster/address.js";
-import type { Instant, Millis } from "../../../base/units.js";
-import type { PingMessage } from "../../../wire/swim-messages.js";
-import { pickRandomAlivePeers, type SwimBaseContext } from "../../base-context.js";
-import type { PacketSender } from "../../transport/packet-sender.js";
-import type { StreamManager } from "../../transport/stream-manager.js";
-import { RttPeak } from "./rtt-peak.js";
+import { type Address, isSameAddress } from "../../../base/cluster/address.ts";
+import type { Instant, Millis } from "../../../base/units.ts";
+import type { PingMessage } from "../../../wire/swim-messages.ts";
+import { pickRandomAlivePeers, type SwimBaseContext } from "../../base-context.ts";
+import type { PacketSender } from "../../transport/packet-sender.ts";
+import type { StreamManager } from "../../transport/stream-manager.ts";
+import { RttPeak } from "./rtt-peak.ts";
 
 /** The factor by which the default timeout exceeds the longest recent round trip. */
 const rttMargin = 1.5;

@@ -1,8 +1,8 @@
-import type { Address } from "../../../base/cluster/address.js";
-import { type Instant, type Millis, seconds } from "../../../base/units.js";
-import type { PingMessage } from "../../../wire/swim-messages.js";
-import type { SwimBaseContext } from "../../base-context.js";
-import type { PacketSender } from "../../transport/packet-sender.js";
+import type { Address } from "../../../base/cluster/address.ts";
+import { type Instant, type Millis, seconds } from "../../../base/units.ts";
+import type { PingMessage } from "../../../wire/swim-messages.ts";
+import type { SwimBaseContext } from "../../base-context.ts";
+import type { PacketSender } from "../../transport/packet-sender.ts";
 
 /** The path from the node at `target` back to a local address, which need not be the advertised one. */
 export interface ReturnPath {

@@ -1,4 +1,4 @@
-import type { Millis } from "../../../base/units.js";
+import type { Millis } from "../../../base/units.ts";
 
 /** Number of samples per window. With the `lan` profile, the probes supply one per second. */
 const windowSize = 32;

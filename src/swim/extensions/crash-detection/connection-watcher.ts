@@ -1,14 +1,14 @@
-import type { CancelTimer } from "../../../base/time/timers.js";
-import type { Instant } from "../../../base/units.js";
-import type { SwimContext } from "../../context.js";
+import type { CancelTimer } from "../../../base/time/timers.ts";
+import type { Instant } from "../../../base/units.ts";
+import type { SwimContext } from "../../context.ts";
 import {
   establishedAge,
   isDeadOrLeft,
   isEstablished,
   type SwimMember,
   supportsProtocol,
-} from "../../members/member.js";
-import { HeldConnection, type HeldConnectionListener } from "./held-connection.js";
+} from "../../members/member.ts";
+import { HeldConnection, type HeldConnectionListener } from "./held-connection.ts";
 
 /** Maximum number of watched members to which a connection is held. The rest are only pinged. */
 const maxWatchedConnections = 100;

@@ -1,15 +1,15 @@
-import { type Address, isSameAddress } from "../../../base/cluster/address.js";
-import type { CancelTimer } from "../../../base/time/timers.js";
-import { type Instant, type Millis, seconds } from "../../../base/units.js";
-import type { SwimContext } from "../../context.js";
-import { isDeadOrLeft, type SwimMember } from "../../members/member.js";
+import { type Address, isSameAddress } from "../../../base/cluster/address.ts";
+import type { CancelTimer } from "../../../base/time/timers.ts";
+import { type Instant, type Millis, seconds } from "../../../base/units.ts";
+import type { SwimContext } from "../../context.ts";
+import { isDeadOrLeft, type SwimMember } from "../../members/member.ts";
 import {
   closedByPeerReason,
   type HeldStream,
   maxHoldTime,
   type StreamOutcome,
-} from "../../transport/stream-manager.js";
-import { createWatchPing, isHoldAck, portRequestSeq, readObservedPort } from "../watch-messages.js";
+} from "../../transport/stream-manager.ts";
+import { createWatchPing, isHoldAck, portRequestSeq, readObservedPort } from "../watch-messages.ts";
 
 /**
  * How a connection is kept open.

@@ -1,12 +1,12 @@
 /** The true state of the servers, against which the scripts' results are judged. */
 
-import { formatIp } from "../../../../src/base/cluster/address.js";
-import type { Member } from "../../../../src/base/cluster/member.js";
-import type { TargetServer } from "../../../../src/base/cluster/pool-handlers.js";
-import { weakMemoize } from "../../../../src/base/collections.js";
-import type { Instant } from "../../../../src/base/units.js";
-import { createMember } from "../../members.js";
-import type { Reuse } from "./histories.js";
+import { formatIp } from "../../../../src/base/cluster/address.ts";
+import type { Member } from "../../../../src/base/cluster/member.ts";
+import type { TargetServer } from "../../../../src/base/cluster/pool-handlers.ts";
+import { weakMemoize } from "../../../../src/base/collections.ts";
+import type { Instant } from "../../../../src/base/units.ts";
+import { createMember } from "../../members.ts";
+import type { Reuse } from "./histories.ts";
 
 /** One life of a member. Its `id` tag tells it from others with the same name and address. */
 export interface Server {

@@ -3,11 +3,11 @@
  * one agent afterwards, and yield a description of every violation. No limitation excuses these.
  */
 
-import { groupBy } from "../../../../src/base/collections.js";
-import { formatLine, formatLines, type Server } from "./cluster.js";
-import { listTakers, writerScripts } from "./setups.js";
-import { isDeparture } from "./site.js";
-import type { AgentLife, Run, World } from "./world.js";
+import { groupBy } from "../../../../src/base/collections.ts";
+import { formatLine, formatLines, type Server } from "./cluster.ts";
+import { listTakers, writerScripts } from "./setups.ts";
+import { isDeparture } from "./site.ts";
+import type { AgentLife, Run, World } from "./world.ts";
 
 export function* checkEvents(world: World): Iterable<string> {
   for (const life of world.lives) {

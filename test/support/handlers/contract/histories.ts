@@ -1,7 +1,7 @@
 /** Generates what happens to a cluster and to the agent that runs the handlers. */
 
 import * as fc from "fast-check";
-import type { Millis } from "../../../../src/base/units.js";
+import type { Millis } from "../../../../src/base/units.ts";
 
 /** What a new server takes over from the last one that has stopped. */
 export type Reuse = "nothing" | "name" | "address" | "both";

@@ -1,15 +1,15 @@
-import { settingDefinitions } from "../../../../src/agent/config/settings.js";
+import { settingDefinitions } from "../../../../src/agent/config/settings.ts";
 import {
   type FlagSpec,
   getNonInheritedFlags,
   type Subcommand,
-} from "../../../../src/cli/command.js";
+} from "../../../../src/cli/command.ts";
 import {
   flattenCommandTree,
   loadCommandTree,
-} from "../../../../src/cli/completion/command-tree.js";
-import { commandRegistry } from "../../../../src/cli/registry.js";
-import { blocks, code, codeBlock, prose, type Sections, table } from "./markdown.js";
+} from "../../../../src/cli/completion/command-tree.ts";
+import { commandRegistry } from "../../../../src/cli/registry.ts";
+import { blocks, code, codeBlock, prose, type Sections, table } from "./markdown.ts";
 
 export async function renderCli(): Promise<Sections> {
   const tree = await loadCommandTree(commandRegistry);

@@ -1,6 +1,6 @@
-import { openapi } from "../../../support/http/openapi-validation.js";
+import { openapi } from "../../../support/http/openapi-validation.ts";
 import recordedExamples from "./http-examples.json" with { type: "json" };
-import { blocks, code, codeBlock, prose, type Sections, sentence, table } from "./markdown.js";
+import { blocks, code, codeBlock, prose, type Sections, sentence, table } from "./markdown.ts";
 
 interface Schema {
   readonly $ref?: string;

@@ -1,14 +1,14 @@
 import { expect, test } from "vitest";
-import { readDocPage, root } from "../../../support/docs/doc-pages.js";
-import { validateResponse } from "../../../support/http/openapi-validation.js";
-import { renderCli } from "./cli.js";
-import { renderConfiguration } from "./configuration.js";
-import { renderHandlers } from "./handlers.js";
-import { endpoints, examples, renderHttpApi } from "./http-api.js";
-import { renderLbJson } from "./lb-json.js";
-import { renderLibrary } from "./library.js";
-import { replaceSections, type Sections } from "./markdown.js";
-import { renderMetrics } from "./metrics.js";
+import { readDocPage, root } from "../../../support/docs/doc-pages.ts";
+import { validateResponse } from "../../../support/http/openapi-validation.ts";
+import { renderCli } from "./cli.ts";
+import { renderConfiguration } from "./configuration.ts";
+import { renderHandlers } from "./handlers.ts";
+import { endpoints, examples, renderHttpApi } from "./http-api.ts";
+import { renderLbJson } from "./lb-json.ts";
+import { renderLibrary } from "./library.ts";
+import { replaceSections, type Sections } from "./markdown.ts";
+import { renderMetrics } from "./metrics.ts";
 
 test.for<[string, () => Sections | Promise<Sections>]>([
   ["cli.md", renderCli],

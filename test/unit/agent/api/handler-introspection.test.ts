@@ -1,25 +1,25 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { registerHandlerIntrospectionMethods } from "../../../../src/agent/api/handler-introspection.js";
-import { IntrospectionRouter } from "../../../../src/agent/queries/introspection.js";
-import type { Member } from "../../../../src/base/cluster/member.js";
-import { HandlerJournal } from "../../../../src/handlers/journal/handler-journal.js";
-import type { HandlerStatus } from "../../../../src/observe/handler-run.js";
+import { registerHandlerIntrospectionMethods } from "../../../../src/agent/api/handler-introspection.ts";
+import { IntrospectionRouter } from "../../../../src/agent/queries/introspection.ts";
+import type { Member } from "../../../../src/base/cluster/member.ts";
+import { HandlerJournal } from "../../../../src/handlers/journal/handler-journal.ts";
+import type { HandlerStatus } from "../../../../src/observe/handler-run.ts";
 import type {
   IntrospectionMethodName,
   IntrospectionMethods,
-} from "../../../../src/observe/introspection-methods.js";
+} from "../../../../src/observe/introspection-methods.ts";
 import {
   createRecordingLog,
   memberEvent,
   query,
   userEvent,
-} from "../../../support/handlers/handler-events.js";
-import { createTestHub } from "../../../support/handlers/handler-scripts.js";
-import { eventually } from "../../../support/harness/waiting.js";
-import { createMember } from "../../../support/members.js";
-import { tempDir } from "../../../support/temp-dir.js";
+} from "../../../support/handlers/handler-events.ts";
+import { createTestHub } from "../../../support/handlers/handler-scripts.ts";
+import { eventually } from "../../../support/harness/waiting.ts";
+import { createMember } from "../../../support/members.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 /** Creates a hub that runs real scripts, with the handler methods registered. */
 function setUpTopics(

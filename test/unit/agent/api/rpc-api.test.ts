@@ -1,27 +1,27 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { createRpcApi } from "../../../../src/agent/api/rpc-api.js";
-import { LogRouter } from "../../../../src/agent/log/log-router.js";
-import { LocalTagStore } from "../../../../src/agent/member/local-tags.js";
-import { compileMemberFilter } from "../../../../src/agent/member/member-list.js";
-import { createJoinFunction } from "../../../../src/agent/net/seeds/join-targets.js";
-import { monotonicNow } from "../../../../src/agent/net/sockets/driver.js";
-import { IntrospectionRouter } from "../../../../src/agent/queries/introspection.js";
-import { OperatorError } from "../../../../src/base/errors.js";
-import { EventHub } from "../../../../src/handlers/dispatch/event-hub.js";
-import { parseEventHandlerSpec } from "../../../../src/handlers/dispatch/handler-spec.js";
+import { createRpcApi } from "../../../../src/agent/api/rpc-api.ts";
+import { LogRouter } from "../../../../src/agent/log/log-router.ts";
+import { LocalTagStore } from "../../../../src/agent/member/local-tags.ts";
+import { compileMemberFilter } from "../../../../src/agent/member/member-list.ts";
+import { createJoinFunction } from "../../../../src/agent/net/seeds/join-targets.ts";
+import { monotonicNow } from "../../../../src/agent/net/sockets/driver.ts";
+import { IntrospectionRouter } from "../../../../src/agent/queries/introspection.ts";
+import { OperatorError } from "../../../../src/base/errors.ts";
+import { EventHub } from "../../../../src/handlers/dispatch/event-hub.ts";
+import { parseEventHandlerSpec } from "../../../../src/handlers/dispatch/handler-spec.ts";
 import type {
   AgentStreamEvent,
   RpcApi,
   RpcQueryParams,
   RpcQueryRecord,
-} from "../../../../src/rpc/api.js";
-import { type LoopbackMember, startMember } from "../../../support/agent/loopback-member.js";
-import { requireLoopbackRange } from "../../../support/harness/loopback.js";
-import { eventually } from "../../../support/harness/waiting.js";
-import { createSerfPeer } from "../../../support/members.js";
-import { tempDir } from "../../../support/temp-dir.js";
+} from "../../../../src/rpc/api.ts";
+import { type LoopbackMember, startMember } from "../../../support/agent/loopback-member.ts";
+import { requireLoopbackRange } from "../../../support/harness/loopback.ts";
+import { eventually } from "../../../support/harness/waiting.ts";
+import { createSerfPeer } from "../../../support/members.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 interface ApiUnderTest {
   readonly api: RpcApi;

@@ -1,17 +1,17 @@
 import type { Socket } from "node:dgram";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { DnsComponent } from "../../../../src/agent/components/dns-component.js";
-import { parseDnsServerConfig } from "../../../../src/agent/config/dns-server-config.js";
-import { defaultSettings } from "../../../../src/agent/config/merge.js";
-import type { Settings } from "../../../../src/agent/config/settings.js";
-import type { Member, MemberStatus } from "../../../../src/base/cluster/member.js";
-import { getGossipAddress, startEmbeddedAgent } from "../../../support/agent/embedded-agent.js";
-import { queryUdp } from "../../../support/dns/client.js";
-import { freshIp } from "../../../support/harness/loopback.js";
-import { createMember } from "../../../support/members.js";
-import { RecordedLog } from "../../../support/recorded-log.js";
-import { closedPort } from "../../../support/system/ports.js";
+import { DnsComponent } from "../../../../src/agent/components/dns-component.ts";
+import { parseDnsServerConfig } from "../../../../src/agent/config/dns-server-config.ts";
+import { defaultSettings } from "../../../../src/agent/config/merge.ts";
+import type { Settings } from "../../../../src/agent/config/settings.ts";
+import type { Member, MemberStatus } from "../../../../src/base/cluster/member.ts";
+import { getGossipAddress, startEmbeddedAgent } from "../../../support/agent/embedded-agent.ts";
+import { queryUdp } from "../../../support/dns/client.ts";
+import { freshIp } from "../../../support/harness/loopback.ts";
+import { createMember } from "../../../support/members.ts";
+import { RecordedLog } from "../../../support/recorded-log.ts";
+import { closedPort } from "../../../support/system/ports.ts";
 
 function member(name: string, lastOctet: number, status: MemberStatus = "alive"): Member {
   return createMember(name, { ip: `10.0.0.${lastOctet}`, tags: { role: "web" }, status });

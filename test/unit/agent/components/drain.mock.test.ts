@@ -1,11 +1,11 @@
 import { expect, onTestFinished, test, vi } from "vitest";
-import { DrainCoordinator } from "../../../../src/agent/components/drain.js";
-import { queryMembers } from "../../../../src/rpc/query-members.js";
-import { RecordedLog } from "../../../support/recorded-log.js";
+import { DrainCoordinator } from "../../../../src/agent/components/drain.ts";
+import { queryMembers } from "../../../../src/rpc/query-members.ts";
+import { RecordedLog } from "../../../support/recorded-log.ts";
 
-vi.mock("../../../../src/rpc/query-members.js");
+vi.mock("../../../../src/rpc/query-members.ts");
 // Fake timers do not replace the clock of node:perf_hooks.
-vi.mock("../../../../src/agent/net/sockets/driver.js", () => ({ monotonicNow: () => Date.now() }));
+vi.mock("../../../../src/agent/net/sockets/driver.ts", () => ({ monotonicNow: () => Date.now() }));
 
 /** Returns how long a stop waits, in virtual time, for a balancer whose request never ends. */
 async function measureDrain(balancer: string, app: object | undefined): Promise<number> {

@@ -12,10 +12,10 @@ import fs, {
 import os from "node:os";
 import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { createHealthFileWriter } from "../../../../src/agent/components/health-file.js";
-import type { AgentHealthInput } from "../../../../src/observe/health.js";
-import { asUnprivilegedUser } from "../../../support/system/ordinary-user.js";
-import { replaceBuiltin } from "../../../support/system/replace-builtin.js";
+import { createHealthFileWriter } from "../../../../src/agent/components/health-file.ts";
+import type { AgentHealthInput } from "../../../../src/observe/health.ts";
+import { asUnprivilegedUser } from "../../../support/system/ordinary-user.ts";
+import { replaceBuiltin } from "../../../support/system/replace-builtin.ts";
 
 const launcher = fileURLToPath(new URL("../../../../docker/image/gossipd.sh", import.meta.url));
 

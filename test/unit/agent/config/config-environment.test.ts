@@ -1,11 +1,11 @@
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { type AgentConfig, loadConfig } from "../../../../src/agent/config/config.js";
-import { throwConfigError } from "../../../../src/agent/config/config-errors.js";
-import { readEnvironmentLayer } from "../../../../src/agent/config/environment-layer.js";
-import { type PartialSettings, settingDefinitions } from "../../../../src/agent/config/settings.js";
-import { secretEnvVariables } from "../../../../src/handlers/script/handler-input.js";
-import { tempDir } from "../../../support/temp-dir.js";
+import { type AgentConfig, loadConfig } from "../../../../src/agent/config/config.ts";
+import { throwConfigError } from "../../../../src/agent/config/config-errors.ts";
+import { readEnvironmentLayer } from "../../../../src/agent/config/environment-layer.ts";
+import { type PartialSettings, settingDefinitions } from "../../../../src/agent/config/settings.ts";
+import { secretEnvVariables } from "../../../../src/handlers/script/handler-input.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 type Variables = Readonly<Record<string, string>>;
 

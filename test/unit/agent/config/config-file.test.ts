@@ -1,12 +1,12 @@
 import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { throwConfigError } from "../../../../src/agent/config/config-errors.js";
-import { decodeConfigObject, readConfigPaths } from "../../../../src/agent/config/config-file.js";
-import { getUnknownVariableWarnings } from "../../../../src/agent/config/environment-layer.js";
-import { mergeConfigLayers } from "../../../../src/agent/config/merge.js";
-import { settingDefinitions } from "../../../../src/agent/config/settings.js";
-import { tempDir } from "../../../support/temp-dir.js";
+import { throwConfigError } from "../../../../src/agent/config/config-errors.ts";
+import { decodeConfigObject, readConfigPaths } from "../../../../src/agent/config/config-file.ts";
+import { getUnknownVariableWarnings } from "../../../../src/agent/config/environment-layer.ts";
+import { mergeConfigLayers } from "../../../../src/agent/config/merge.ts";
+import { settingDefinitions } from "../../../../src/agent/config/settings.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 const read = (...paths: string[]) => readConfigPaths(paths, throwConfigError);
 

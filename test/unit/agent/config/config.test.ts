@@ -7,20 +7,20 @@ import {
   loadConfig,
   type ParsedFlag,
   readFlagLayer,
-} from "../../../../src/agent/config/config.js";
-import { throwConfigError } from "../../../../src/agent/config/config-errors.js";
+} from "../../../../src/agent/config/config.ts";
+import { throwConfigError } from "../../../../src/agent/config/config-errors.ts";
 import {
   type ConfigLayer,
   type ConfigSource,
   defaultSettings,
   mergeConfigLayers,
-} from "../../../../src/agent/config/merge.js";
+} from "../../../../src/agent/config/merge.ts";
 import {
   type PartialSettings,
   type Settings,
   settingDefinitions,
-} from "../../../../src/agent/config/settings.js";
-import { tempDir } from "../../../support/temp-dir.js";
+} from "../../../../src/agent/config/settings.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 /** Builds flags in the form that the command-line parser returns. */
 function flags(...pairs: [flag: string, value: string][]): ParsedFlag[] {

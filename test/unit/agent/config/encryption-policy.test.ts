@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { type AgentConfig, loadConfig } from "../../../../src/agent/config/config.js";
-import { loadKeyring } from "../../../../src/agent/disk/keyring-file.js";
-import { resolveStartupConfig } from "../../../../src/agent/preflight/startup-config.js";
+import { type AgentConfig, loadConfig } from "../../../../src/agent/config/config.ts";
+import { loadKeyring } from "../../../../src/agent/disk/keyring-file.ts";
+import { resolveStartupConfig } from "../../../../src/agent/preflight/startup-config.ts";
 
 const key = { GOSSIPD_ENCRYPT_KEY: Buffer.alloc(16, 1).toString("base64") };
 const plainIn = { GOSSIPD_ENCRYPT_VERIFY_INCOMING: "false" };

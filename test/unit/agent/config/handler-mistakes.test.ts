@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { loadConfig } from "../../../../src/agent/config/config.js";
-import { findMissingHandlerEvents } from "../../../../src/agent/config/handler-mistakes.js";
+import { loadConfig } from "../../../../src/agent/config/config.ts";
+import { findMissingHandlerEvents } from "../../../../src/agent/config/handler-mistakes.ts";
 
 const update = "member-join,member-leave=./update.sh --token secret";
 const alert = "retry:member-failed=./alert.sh --token secret";

@@ -1,13 +1,13 @@
 import { expect, test } from "vitest";
-import { defaultSettings } from "../../../../src/agent/config/merge.js";
+import { defaultSettings } from "../../../../src/agent/config/merge.ts";
 import {
   logSettingChanges,
   logTagChanges,
   mergeReloadableSettings,
-} from "../../../../src/agent/config/reloadable-settings.js";
-import { type PartialSettings, settingDefinitions } from "../../../../src/agent/config/settings.js";
-import { formatLogLine } from "../../../../src/agent/log/log-router.js";
-import { RecordedLog } from "../../../support/recorded-log.js";
+} from "../../../../src/agent/config/reloadable-settings.ts";
+import { type PartialSettings, settingDefinitions } from "../../../../src/agent/config/settings.ts";
+import { formatLogLine } from "../../../../src/agent/log/log-router.ts";
+import { RecordedLog } from "../../../support/recorded-log.ts";
 
 /** Returns the lines that a reload logs, without timestamps. */
 function reloadLogLines(before: PartialSettings, after: PartialSettings): string[] {

@@ -1,8 +1,8 @@
 import { chmodSync, mkdirSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { type AgentConfig, loadConfig } from "../../../../src/agent/config/config.js";
-import { tempDir } from "../../../support/temp-dir.js";
+import { type AgentConfig, loadConfig } from "../../../../src/agent/config/config.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 /** Loads a configuration from `-flag=value` arguments and `NAME=value` variables. */
 function load(...words: readonly string[]): AgentConfig & { errors: string[] } {

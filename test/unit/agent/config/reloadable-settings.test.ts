@@ -1,9 +1,9 @@
 import { setImmediate } from "node:timers/promises";
 import { expect, test, vi } from "vitest";
-import { createConfigFromSettings } from "../../../../src/agent/config/config.js";
-import { ReloadableSettings } from "../../../../src/agent/config/reloadable-settings.js";
-import { OperatorError } from "../../../../src/base/errors.js";
-import { RecordedLog } from "../../../support/recorded-log.js";
+import { createConfigFromSettings } from "../../../../src/agent/config/config.ts";
+import { ReloadableSettings } from "../../../../src/agent/config/reloadable-settings.ts";
+import { OperatorError } from "../../../../src/base/errors.ts";
+import { RecordedLog } from "../../../support/recorded-log.ts";
 
 const withRole = (role: string) => createConfigFromSettings({ tags: new Map([["role", role]]) });
 

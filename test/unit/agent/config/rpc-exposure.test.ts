@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { isRpcExposedWithoutAuth } from "../../../../src/agent/config/rpc-exposure.js";
+import { isRpcExposedWithoutAuth } from "../../../../src/agent/config/rpc-exposure.ts";
 
 test.for([
   ["127.0.0.1:7373", false],

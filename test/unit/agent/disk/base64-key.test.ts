@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { decodeEncryptionKey } from "../../../../src/agent/disk/keyring-file.js";
+import { decodeEncryptionKey } from "../../../../src/agent/disk/keyring-file.ts";
 
 test.for([
   ["", ""],

@@ -1,15 +1,15 @@
 import { chmodSync, lstatSync, readdirSync, readFileSync, statSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { defaultSettings } from "../../../../src/agent/config/merge.js";
+import { defaultSettings } from "../../../../src/agent/config/merge.ts";
 import {
   loadInitialTagsAndKeyring,
   readTagsFile,
   writeTagsFile,
-} from "../../../../src/agent/disk/agent-files.js";
-import { loadKeyring } from "../../../../src/agent/disk/keyring-file.js";
-import { asUnprivilegedUser } from "../../../support/system/ordinary-user.js";
-import { tempDir } from "../../../support/temp-dir.js";
+} from "../../../../src/agent/disk/agent-files.ts";
+import { loadKeyring } from "../../../../src/agent/disk/keyring-file.ts";
+import { asUnprivilegedUser } from "../../../support/system/ordinary-user.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 describe("tags file", () => {
   test("writes sorted tags with two-space indentation, no trailing newline and mode 0600", async () => {

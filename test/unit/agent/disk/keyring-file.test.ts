@@ -14,9 +14,9 @@ import {
   loadKeyring,
   saveKeyring,
   saveKeyringSync,
-} from "../../../../src/agent/disk/keyring-file.js";
-import { asUnprivilegedUser } from "../../../support/system/ordinary-user.js";
-import { tempDir } from "../../../support/temp-dir.js";
+} from "../../../../src/agent/disk/keyring-file.ts";
+import { asUnprivilegedUser } from "../../../support/system/ordinary-user.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 const [first, second] = [new Uint8Array(16).fill(1), new Uint8Array(32).fill(2)];
 const text = `[

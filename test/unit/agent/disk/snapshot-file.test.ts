@@ -2,25 +2,25 @@ import { chmodSync, mkdirSync, readdirSync, readFileSync, statSync, symlinkSync 
 import { join } from "node:path";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { nodeSnapshotFileSystem } from "../../../../src/agent/disk/snapshot-disk.js";
+import { nodeSnapshotFileSystem } from "../../../../src/agent/disk/snapshot-disk.ts";
 import {
   openSnapshot,
   type RecoveredSnapshot,
-} from "../../../../src/agent/disk/snapshot-recovery.js";
-import { formatAddress } from "../../../../src/base/cluster/address.js";
-import { OperatorError } from "../../../../src/base/errors.js";
-import { TimerQueue } from "../../../../src/base/time/timers.js";
+} from "../../../../src/agent/disk/snapshot-recovery.ts";
+import { formatAddress } from "../../../../src/base/cluster/address.ts";
+import { OperatorError } from "../../../../src/base/errors.ts";
+import { TimerQueue } from "../../../../src/base/time/timers.ts";
 import {
   formatCompactedSnapshot,
   SnapshotAccumulator,
   type SnapshotRecord,
-} from "../../../../src/serf/snapshot/snapshot.js";
-import { peerAddress } from "../../../support/cluster/serf-harness.js";
-import { RecordedMeter } from "../../../support/metrics/recorded-meter.js";
-import { RecordedLog } from "../../../support/recorded-log.js";
-import { sampleSize } from "../../../support/seeds.js";
-import { MemoryDisk } from "../../../support/system/memory-disk.js";
-import { tempDir } from "../../../support/temp-dir.js";
+} from "../../../../src/serf/snapshot/snapshot.ts";
+import { peerAddress } from "../../../support/cluster/serf-harness.ts";
+import { RecordedMeter } from "../../../support/metrics/recorded-meter.ts";
+import { RecordedLog } from "../../../support/recorded-log.ts";
+import { sampleSize } from "../../../support/seeds.ts";
+import { MemoryDisk } from "../../../support/system/memory-disk.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 const path = "/var/snapshot";
 

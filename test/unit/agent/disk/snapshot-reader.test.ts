@@ -1,7 +1,7 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { replayChunks } from "../../../../src/agent/disk/snapshot-reader.js";
-import { replaySnapshot } from "../../../../src/serf/snapshot/snapshot-replay.js";
+import { replayChunks } from "../../../../src/agent/disk/snapshot-reader.ts";
+import { replaySnapshot } from "../../../../src/serf/snapshot/snapshot-replay.ts";
 
 const compacted = "alive: wéb 10.0.0.1:7946\nclock: 3\nevent-clock: 2\nquery-clock: 1\n";
 const lines = [compacted, "alive: 日本 [::1]:7946\n", "not-alive: wéb\n", "leave\n", "junk\n"];

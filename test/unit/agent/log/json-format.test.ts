@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { createJsonLogFormatter } from "../../../../src/agent/log/json-format.js";
-import { LogRouter } from "../../../../src/agent/log/log-router.js";
+import { createJsonLogFormatter } from "../../../../src/agent/log/json-format.ts";
+import { LogRouter } from "../../../../src/agent/log/log-router.ts";
 
 const record = { time: 0, level: "warn", component: "serf", fields: {}, message: "m" } as const;
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { formatLogLine, LogRouter } from "../../../../src/agent/log/log-router.js";
+import { formatLogLine, LogRouter } from "../../../../src/agent/log/log-router.ts";
 
 /** Creates a log router at `level` and a function that returns its output without timestamps. */
 function createLogs(level: string): { logs: LogRouter; written: () => string[] } {

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { InitialJoinTracker } from "../../../../src/agent/member/initial-join-tracker.js";
-import type { Member } from "../../../../src/base/cluster/member.js";
-import { createMember } from "../../../support/members.js";
+import { InitialJoinTracker } from "../../../../src/agent/member/initial-join-tracker.ts";
+import type { Member } from "../../../../src/base/cluster/member.ts";
+import { createMember } from "../../../support/members.ts";
 
 const noSeeds = { nodeName: "me", startJoin: [], retryJoin: [], discover: "" };
 

@@ -1,8 +1,8 @@
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { MaintenanceMarker } from "../../../../src/agent/member/maintenance-marker.js";
-import { RecordedLog } from "../../../support/recorded-log.js";
-import { tempDir } from "../../../support/temp-dir.js";
+import { MaintenanceMarker } from "../../../../src/agent/member/maintenance-marker.ts";
+import { RecordedLog } from "../../../support/recorded-log.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 const none = new Map<string, string>();
 const inState = (state: string) => new Map([["state", state]]);

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { createMemberLister } from "../../../../src/agent/member/member-list.js";
-import type { Member } from "../../../../src/base/cluster/member.js";
-import { createMember } from "../../../support/members.js";
+import { createMemberLister } from "../../../../src/agent/member/member-list.ts";
+import type { Member } from "../../../../src/base/cluster/member.ts";
+import { createMember } from "../../../support/members.ts";
 
 /** A fake of Serf's member table that counts how often it is sorted. */
 class FakeMemberTable {

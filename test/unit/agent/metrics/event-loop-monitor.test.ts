@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { EventLoopMonitor } from "../../../../src/agent/metrics/event-loop-monitor.js";
+import { EventLoopMonitor } from "../../../../src/agent/metrics/event-loop-monitor.ts";
 
 interface Tick {
   /** How late the next timer fires. */

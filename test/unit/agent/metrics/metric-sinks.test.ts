@@ -7,10 +7,10 @@ import {
   type MetricSinkAddress,
   openStatsdSink,
   openStatsiteSink,
-} from "../../../../src/agent/metrics/metric-servers.js";
-import { eventually } from "../../../support/harness/waiting.js";
-import { RecordedLog } from "../../../support/recorded-log.js";
-import { closedPort } from "../../../support/system/ports.js";
+} from "../../../../src/agent/metrics/metric-servers.ts";
+import { eventually } from "../../../support/harness/waiting.ts";
+import { RecordedLog } from "../../../support/recorded-log.ts";
+import { closedPort } from "../../../support/system/ports.ts";
 
 function serverAt(ip: string, port: number): MetricSinkAddress {
   return { host: ip, ip, port };

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { throwConfigError } from "../../../../src/agent/config/config-errors.js";
-import { parseMetricSinkAddresses } from "../../../../src/agent/metrics/metric-servers.js";
-import { type MetricSink, MetricsAggregator } from "../../../../src/agent/metrics/metrics.js";
+import { throwConfigError } from "../../../../src/agent/config/config-errors.ts";
+import { parseMetricSinkAddresses } from "../../../../src/agent/metrics/metric-servers.ts";
+import { type MetricSink, MetricsAggregator } from "../../../../src/agent/metrics/metrics.ts";
 
 /** 2026-11-21 14:22:40 UTC, which is the start of an interval. */
 const startTime = Date.UTC(2026, 10, 21, 14, 22, 40);

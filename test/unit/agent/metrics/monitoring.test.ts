@@ -3,12 +3,12 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
-import { commandRegistry } from "../../../../src/cli/registry.js";
-import type { HandlerStatus } from "../../../../src/observe/handler-run.js";
-import { SerfCluster } from "../../../support/cluster/serf-cluster.js";
-import { balancerStatus } from "../../../support/lb/balancer-status.js";
-import { ScrapedMember } from "../../../support/metrics/prometheus-source.js";
-import { tempDir } from "../../../support/temp-dir.js";
+import { commandRegistry } from "../../../../src/cli/registry.ts";
+import type { HandlerStatus } from "../../../../src/observe/handler-run.ts";
+import { SerfCluster } from "../../../support/cluster/serf-cluster.ts";
+import { balancerStatus } from "../../../support/lb/balancer-status.ts";
+import { ScrapedMember } from "../../../support/metrics/prometheus-source.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 function readMonitoringFile(file: string): string {
   return readFileSync(new URL(`../../../../docker/monitoring/${file}`, import.meta.url), "utf8");

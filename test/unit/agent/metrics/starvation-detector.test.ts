@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test, vi } from "vitest";
-import { EventLoopMonitor } from "../../../../src/agent/metrics/event-loop-monitor.js";
-import { StarvationDetector } from "../../../../src/agent/metrics/starvation-detector.js";
-import { startEmbeddedAgent } from "../../../support/agent/embedded-agent.js";
+import { EventLoopMonitor } from "../../../../src/agent/metrics/event-loop-monitor.ts";
+import { StarvationDetector } from "../../../../src/agent/metrics/starvation-detector.ts";
+import { startEmbeddedAgent } from "../../../support/agent/embedded-agent.ts";
 
 /** Reports a stall that ends at each of `times`, in seconds since the agent's start. */
 function play(times, { how = "paused", hasApplication = false, took = 1_000 } = {}) {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { listAccessNotes } from "../../../../src/agent/preflight/access-checks.js";
+import { listAccessNotes } from "../../../../src/agent/preflight/access-checks.ts";
 
 const defaults = {
   httpAddr: [],

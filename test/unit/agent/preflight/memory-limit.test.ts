@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { describeLowMemoryLimit } from "../../../../src/agent/preflight/memory-limit.js";
+import { describeLowMemoryLimit } from "../../../../src/agent/preflight/memory-limit.ts";
 
 const mib = 2 ** 20;
 const withoutCgroupV1 = () => undefined;

@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
-import { createBuiltinQueryHandler } from "../../../../src/agent/queries/builtin-queries.js";
-import type { PeerQueryHandler } from "../../../../src/agent/queries/introspection.js";
-import { OperatorError } from "../../../../src/base/errors.js";
-import type { QueryEvent } from "../../../../src/serf/events.js";
-import { decodeText, encodeText } from "../../../../src/wire/text.js";
-import { eventually } from "../../../support/harness/waiting.js";
-import { RecordedLog } from "../../../support/recorded-log.js";
+import { createBuiltinQueryHandler } from "../../../../src/agent/queries/builtin-queries.ts";
+import type { PeerQueryHandler } from "../../../../src/agent/queries/introspection.ts";
+import { OperatorError } from "../../../../src/base/errors.ts";
+import type { QueryEvent } from "../../../../src/serf/events.ts";
+import { decodeText, encodeText } from "../../../../src/wire/text.ts";
+import { eventually } from "../../../support/harness/waiting.ts";
+import { RecordedLog } from "../../../support/recorded-log.ts";
 
 const query: QueryEvent = {
   kind: "query",

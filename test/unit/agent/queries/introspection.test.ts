@@ -1,6 +1,6 @@
 import { expect, test, vi } from "vitest";
-import { IntrospectionRouter } from "../../../../src/agent/queries/introspection.js";
-import { OperatorError } from "../../../../src/base/errors.js";
+import { IntrospectionRouter } from "../../../../src/agent/queries/introspection.ts";
+import { OperatorError } from "../../../../src/base/errors.ts";
 
 test.for([
   ["members", { name: 1 }, '"name" must be a string'],

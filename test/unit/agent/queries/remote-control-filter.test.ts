@@ -1,20 +1,20 @@
 import { describe, expect, test } from "vitest";
-import { defaultSettings } from "../../../../src/agent/config/merge.js";
-import { RemoteControlFilter } from "../../../../src/agent/queries/remote-control-filter.js";
-import { remoteControlKinds } from "../../../../src/base/cluster/remote-control.js";
+import { defaultSettings } from "../../../../src/agent/config/merge.ts";
+import { RemoteControlFilter } from "../../../../src/agent/queries/remote-control-filter.ts";
+import { remoteControlKinds } from "../../../../src/base/cluster/remote-control.ts";
 import {
   matchesEventFilter,
   parseStreamFilters,
-} from "../../../../src/handlers/dispatch/handler-spec.js";
-import { createDefaultQueryParams } from "../../../../src/serf/queries/query-manager.js";
-import { encodeText } from "../../../../src/wire/text.js";
+} from "../../../../src/handlers/dispatch/handler-spec.ts";
+import { createDefaultQueryParams } from "../../../../src/serf/queries/query-manager.ts";
+import { encodeText } from "../../../../src/wire/text.ts";
 import {
   type ClusterNode,
   emptySnapshot,
   SerfCluster,
-} from "../../../support/cluster/serf-cluster.js";
-import { createMember } from "../../../support/members.js";
-import { RecordedLog } from "../../../support/recorded-log.js";
+} from "../../../support/cluster/serf-cluster.ts";
+import { createMember } from "../../../support/members.ts";
+import { RecordedLog } from "../../../support/recorded-log.ts";
 
 /** Each member is named after its state. */
 const members = ["ready", "starting", "draining", "maint"].map((state) =>

@@ -4,18 +4,18 @@ import { describe, expect, test } from "vitest";
 import {
   handleMemberHistoryQuery,
   type MemberHistoryQueryDeps,
-} from "../../../../src/agent/queries/why-query.js";
-import type { AgentEvent } from "../../../../src/observe/agent-event.js";
-import { EventHistory } from "../../../../src/observe/event-history.js";
-import { maxMemberReportPages } from "../../../../src/observe/why/member-report.js";
+} from "../../../../src/agent/queries/why-query.ts";
+import type { AgentEvent } from "../../../../src/observe/agent-event.ts";
+import { EventHistory } from "../../../../src/observe/event-history.ts";
+import { maxMemberReportPages } from "../../../../src/observe/why/member-report.ts";
 import {
   parseWhyResponse,
   whyCompressionDictionary,
-} from "../../../../src/observe/why/response.js";
-import type { WhyReportItem } from "../../../../src/observe/why/select-report-items.js";
-import { compressJson, decompressJson } from "../../../../src/rpc/compressed-json.js";
-import { encodeText } from "../../../../src/wire/text.js";
-import { mutatedJson } from "../../../support/arbitraries.js";
+} from "../../../../src/observe/why/response.ts";
+import type { WhyReportItem } from "../../../../src/observe/why/select-report-items.ts";
+import { compressJson, decompressJson } from "../../../../src/rpc/compressed-json.ts";
+import { encodeText } from "../../../../src/wire/text.ts";
+import { mutatedJson } from "../../../support/arbitraries.ts";
 
 const dictionary = encodeText(whyCompressionDictionary);
 

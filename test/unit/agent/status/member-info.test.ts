@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
-import { createMemberInfoProvider } from "../../../../src/agent/status/member-info.js";
-import { OperatorError } from "../../../../src/base/errors.js";
-import { EventHistory } from "../../../../src/observe/event-history.js";
-import { type ClusterNode, SerfCluster } from "../../../support/cluster/serf-cluster.js";
+import { createMemberInfoProvider } from "../../../../src/agent/status/member-info.ts";
+import { OperatorError } from "../../../../src/base/errors.ts";
+import { EventHistory } from "../../../../src/observe/event-history.ts";
+import { type ClusterNode, SerfCluster } from "../../../support/cluster/serf-cluster.ts";
 
 /** The wall clock time at virtual time 0. */
 const epoch = Date.UTC(2026, 0, 1);

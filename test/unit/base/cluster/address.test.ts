@@ -9,7 +9,7 @@ import {
   parseIp,
   toIpv4MappedIp,
   unmapIpv4,
-} from "../../../../src/base/cluster/address.js";
+} from "../../../../src/base/cluster/address.ts";
 
 const bytes = (hex: string): Uint8Array => Uint8Array.from(Buffer.from(hex, "hex"));
 

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { getDegradation, selectNeededDegradations } from "../../../../src/base/cluster/degraded.js";
+import { getDegradation, selectNeededDegradations } from "../../../../src/base/cluster/degraded.ts";
 
 test.for([
   ["slow", "slow cold"],

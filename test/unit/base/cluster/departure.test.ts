@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { hasLeftUndrained } from "../../../../src/base/cluster/departure.js";
-import { createMember } from "../../../support/members.js";
+import { hasLeftUndrained } from "../../../../src/base/cluster/departure.ts";
+import { createMember } from "../../../support/members.ts";
 
 test.for([
   ["left", { state: "ready" }, true],

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { classifyQuery, parseRemoteControl } from "../../../../src/base/cluster/remote-control.js";
+import { classifyQuery, parseRemoteControl } from "../../../../src/base/cluster/remote-control.ts";
 
 test.for([
   ["all", ["lb", "state", "keys", "events", "queries"]],

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { findClosestMatch } from "../../../../src/base/input/suggest.js";
+import { findClosestMatch } from "../../../../src/base/input/suggest.ts";
 
 const known = ["bind", "node_name", "retry_join", "skip_leave_on_interrupt", "tags"];
 

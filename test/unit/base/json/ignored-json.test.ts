@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { warnAboutIgnoredJson } from "../../../../src/base/json/ignored-json.js";
-import { maxJsonDepth, tryParseJson } from "../../../../src/base/json/json-object.js";
-import { parseFirstJsonValue } from "../../../../src/base/json/json-value.js";
+import { warnAboutIgnoredJson } from "../../../../src/base/json/ignored-json.ts";
+import { maxJsonDepth, tryParseJson } from "../../../../src/base/json/json-object.ts";
+import { parseFirstJsonValue } from "../../../../src/base/json/json-value.ts";
 
 function nest(depth: number): string {
   return `${"[".repeat(depth)}${"]".repeat(depth)}`;

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import * as json from "../../../../src/base/json/json-schema.js";
+import * as json from "../../../../src/base/json/json-schema.ts";
 
 const point = json.object({ x: json.integer, label: json.string.optional });
 

@@ -1,8 +1,8 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { OperatorError } from "../../../../src/base/errors.js";
-import { tryParseJson } from "../../../../src/base/json/json-object.js";
-import { findJsonLayout, parseFirstJsonValue } from "../../../../src/base/json/json-value.js";
+import { OperatorError } from "../../../../src/base/errors.ts";
+import { tryParseJson } from "../../../../src/base/json/json-object.ts";
+import { findJsonLayout, parseFirstJsonValue } from "../../../../src/base/json/json-value.ts";
 
 test.for([
   { text: '{"a":1}', value: { a: 1 } },

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { warnAboutIgnoredJson } from "../../../../src/base/json/ignored-json.js";
+import { warnAboutIgnoredJson } from "../../../../src/base/json/ignored-json.ts";
 
 function collectWarnings(text: string): string[] {
   const warnings: string[] = [];

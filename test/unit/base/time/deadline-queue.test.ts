@@ -1,6 +1,6 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { DeadlineQueue } from "../../../../src/base/time/deadline-queue.js";
+import { DeadlineQueue } from "../../../../src/base/time/deadline-queue.ts";
 
 test("pops items in time order, and in insertion order for equal times", async () => {
   const times = fc.array(fc.integer({ min: 0, max: 20 }), { maxLength: 3_000 });

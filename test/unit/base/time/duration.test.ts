@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { formatDuration, parseDuration } from "../../../../src/base/time/duration.js";
+import { formatDuration, parseDuration } from "../../../../src/base/time/duration.ts";
 
 test.for([
   { text: "0", millis: 0 },

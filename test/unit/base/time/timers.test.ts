@@ -1,6 +1,6 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { TimerQueue } from "../../../../src/base/time/timers.js";
+import { TimerQueue } from "../../../../src/base/time/timers.ts";
 
 /**
  * Schedules a timer for each of `instants`. Returns an array that collects the index of each timer

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { TokenBucket } from "../../../../src/base/time/token-bucket.js";
+import { TokenBucket } from "../../../../src/base/time/token-bucket.ts";
 
 test("allows a burst up to the bucket's capacity and no more", () => {
   const bucket = new TokenBucket(3, 200, 9);

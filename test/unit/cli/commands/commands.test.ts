@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
-import { runCommandLine } from "../../../../src/cli/main.js";
-import { FakeTerminal } from "../../../support/cli/fake-terminal.js";
-import { failureResult, runCliCommand, successResult } from "../../../support/cli/run-command.js";
-import { eventually } from "../../../support/harness/waiting.js";
-import { createMember } from "../../../support/members.js";
-import { TestRpcServer } from "../../../support/rpc/test-server.js";
-import { refuseConnections } from "../../../support/system/refuse-connections.js";
+import { runCommandLine } from "../../../../src/cli/main.ts";
+import { FakeTerminal } from "../../../support/cli/fake-terminal.ts";
+import { failureResult, runCliCommand, successResult } from "../../../support/cli/run-command.ts";
+import { eventually } from "../../../support/harness/waiting.ts";
+import { createMember } from "../../../support/members.ts";
+import { TestRpcServer } from "../../../support/rpc/test-server.ts";
+import { refuseConnections } from "../../../support/system/refuse-connections.ts";
 
 const cluster = [
   createMember("web-2", { ip: "10.0.0.2", port: 7947, tags: { role: "web", dc: "b" } }),

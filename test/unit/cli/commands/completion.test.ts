@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
-import { runCommandLine } from "../../../../src/cli/main.js";
-import { commandRegistry } from "../../../../src/cli/registry.js";
-import { FakeTerminal } from "../../../support/cli/fake-terminal.js";
+import { runCommandLine } from "../../../../src/cli/main.ts";
+import { commandRegistry } from "../../../../src/cli/registry.ts";
+import { FakeTerminal } from "../../../support/cli/fake-terminal.ts";
 
 async function runCompletion(args: readonly string[], program = "gossipd") {
   const terminal = new FakeTerminal({}, program);

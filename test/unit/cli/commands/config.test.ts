@@ -3,9 +3,9 @@ import { syncBuiltinESMExports } from "node:module";
 import os from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { runCommandLine } from "../../../../src/cli/main.js";
-import { FakeTerminal } from "../../../support/cli/fake-terminal.js";
-import { tempDir } from "../../../support/temp-dir.js";
+import { runCommandLine } from "../../../../src/cli/main.ts";
+import { FakeTerminal } from "../../../support/cli/fake-terminal.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 type Variables = Readonly<Record<string, string>>;
 

@@ -1,17 +1,17 @@
 import { expect, test } from "vitest";
-import { shellQuoteIfNeeded } from "../../../../src/base/text/shell-words.js";
+import { shellQuoteIfNeeded } from "../../../../src/base/text/shell-words.ts";
 import {
   formatDoctorJson,
   formatDoctorText,
   getDoctorExitCode,
-} from "../../../../src/cli/commands/doctor.js";
+} from "../../../../src/cli/commands/doctor.ts";
 import {
   type DoctorCheckName,
   type Finding,
   FindingCollector,
   quotePath,
   quotePositionalArgument,
-} from "../../../../src/doctor/finding.js";
+} from "../../../../src/doctor/finding.ts";
 
 function createFailure(check: DoctorCheckName, subject: string): readonly Finding[] {
   const findings = new FindingCollector(check, subject);

@@ -1,8 +1,8 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { runCommandLine } from "../../../../src/cli/main.js";
-import { FakeTerminal } from "../../../support/cli/fake-terminal.js";
+import { runCommandLine } from "../../../../src/cli/main.ts";
+import { FakeTerminal } from "../../../support/cli/fake-terminal.ts";
 
 /** Starts a server that closes every connection immediately, and returns its port. */
 async function startNonAgentServer(): Promise<number> {

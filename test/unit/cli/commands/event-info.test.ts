@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { formatMonitorEvent } from "../../../../src/cli/go-syntax.js";
-import { createMember } from "../../../support/members.js";
+import { formatMonitorEvent } from "../../../../src/cli/go-syntax.ts";
+import { createMember } from "../../../support/members.ts";
 
 test("formats a member event as serf monitor does", () => {
   const subject = createMember("a1", { ip: "127.0.0.31", port: 27901, tags: { x: "a b", d: "" } });

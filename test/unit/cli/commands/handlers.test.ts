@@ -1,13 +1,13 @@
 import { expect, test } from "vitest";
-import { formatHandlerStates } from "../../../../src/cli/handlers/format.js";
-import { formatTimestamp } from "../../../../src/cli/output.js";
+import { formatHandlerStates } from "../../../../src/cli/handlers/format.ts";
+import { formatTimestamp } from "../../../../src/cli/output.ts";
 import type {
   HandlerRerunResult,
   HandlerRun,
   HandlerStatus,
-} from "../../../../src/observe/handler-run.js";
-import { runCliCommand } from "../../../support/cli/run-command.js";
-import { TestRpcServer } from "../../../support/rpc/test-server.js";
+} from "../../../../src/observe/handler-run.ts";
+import { runCliCommand } from "../../../support/cli/run-command.ts";
+import { TestRpcServer } from "../../../support/rpc/test-server.ts";
 
 const at = "2030-01-01T00:00:00.000Z";
 const now = Date.parse(at) + 61_000;

@@ -1,11 +1,11 @@
 import { once } from "node:events";
 import { createServer, type Socket } from "node:net";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { runCommandLine } from "../../../../src/cli/main.js";
-import type { LocalAgentInfo } from "../../../../src/observe/member-info.js";
-import { FakeTerminal } from "../../../support/cli/fake-terminal.js";
-import { failureResult, runCliCommand, successResult } from "../../../support/cli/run-command.js";
-import { TestRpcServer } from "../../../support/rpc/test-server.js";
+import { runCommandLine } from "../../../../src/cli/main.ts";
+import type { LocalAgentInfo } from "../../../../src/observe/member-info.ts";
+import { FakeTerminal } from "../../../support/cli/fake-terminal.ts";
+import { failureResult, runCliCommand, successResult } from "../../../support/cli/run-command.ts";
+import { TestRpcServer } from "../../../support/rpc/test-server.ts";
 
 type SelfOverrides = Partial<Pick<LocalAgentInfo, "joined" | "isolated" | "addressConflicts">> & {
   readonly alive?: number;

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { runAtTerminal, runCliCommand } from "../../../support/cli/run-command.js";
-import { TestRpcServer } from "../../../support/rpc/test-server.js";
+import { runAtTerminal, runCliCommand } from "../../../support/cli/run-command.ts";
+import { TestRpcServer } from "../../../support/rpc/test-server.ts";
 
 const setWarning =
   'Warning: the argument "role=api" is ignored; to set a tag, put -set before it.\n';

@@ -1,9 +1,9 @@
 import { afterEach, expect, test, vi } from "vitest";
-import { runCommandLine } from "../../../../src/cli/main.js";
-import { RpcClient } from "../../../../src/rpc/client.js";
-import { FakeTerminal } from "../../../support/cli/fake-terminal.js";
-import { TestRpcServer } from "../../../support/rpc/test-server.js";
-import { closedPort } from "../../../support/system/ports.js";
+import { runCommandLine } from "../../../../src/cli/main.ts";
+import { RpcClient } from "../../../../src/rpc/client.ts";
+import { FakeTerminal } from "../../../support/cli/fake-terminal.ts";
+import { TestRpcServer } from "../../../support/rpc/test-server.ts";
+import { closedPort } from "../../../support/system/ports.ts";
 
 afterEach(() => vi.restoreAllMocks());
 

@@ -1,22 +1,22 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { parseArguments } from "../../../../src/cli/argv.js";
-import { runCommandLine } from "../../../../src/cli/main.js";
-import { parseSimulationJob, simulateFlags } from "../../../../src/cli/simulate-options.js";
-import { createProgressBar, StatusLine } from "../../../../src/cli/status-line.js";
-import type { Plot } from "../../../../src/sim/report/plots.js";
-import { runSimulationJob as simulation } from "../../../../src/sim/report/simulation.js";
+import { parseArguments } from "../../../../src/cli/argv.ts";
+import { runCommandLine } from "../../../../src/cli/main.ts";
+import { parseSimulationJob, simulateFlags } from "../../../../src/cli/simulate-options.ts";
+import { createProgressBar, StatusLine } from "../../../../src/cli/status-line.ts";
+import type { Plot } from "../../../../src/sim/report/plots.ts";
+import { runSimulationJob as simulation } from "../../../../src/sim/report/simulation.ts";
 import {
   formatCount,
   formatMedianWithRange,
   formatMemory,
   formatSimTime,
   formatTrafficBytes,
-} from "../../../../src/sim/report/units.js";
-import { FakeTerminal } from "../../../support/cli/fake-terminal.js";
-import { type CommandResult, failureResult } from "../../../support/cli/run-command.js";
-import { createTempDir, removeTempDir } from "../../../support/harness/temp-dir.js";
+} from "../../../../src/sim/report/units.ts";
+import { FakeTerminal } from "../../../support/cli/fake-terminal.ts";
+import { type CommandResult, failureResult } from "../../../support/cli/run-command.ts";
+import { createTempDir, removeTempDir } from "../../../support/harness/temp-dir.ts";
 
 const directory = createTempDir("simulate");
 afterAll(() => removeTempDir(directory));

@@ -1,12 +1,12 @@
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { handleMemberHistoryQuery } from "../../../../src/agent/queries/why-query.js";
-import type { MemberStatus } from "../../../../src/base/cluster/member.js";
-import type { AgentEvent } from "../../../../src/observe/agent-event.js";
-import { EventHistory } from "../../../../src/observe/event-history.js";
-import type { RpcQueryParams } from "../../../../src/rpc/api.js";
-import { runCliCommand } from "../../../support/cli/run-command.js";
-import { createMember } from "../../../support/members.js";
-import { TestRpcServer } from "../../../support/rpc/test-server.js";
+import { handleMemberHistoryQuery } from "../../../../src/agent/queries/why-query.ts";
+import type { MemberStatus } from "../../../../src/base/cluster/member.ts";
+import type { AgentEvent } from "../../../../src/observe/agent-event.ts";
+import { EventHistory } from "../../../../src/observe/event-history.ts";
+import type { RpcQueryParams } from "../../../../src/rpc/api.ts";
+import { runCliCommand } from "../../../support/cli/run-command.ts";
+import { createMember } from "../../../support/members.ts";
+import { TestRpcServer } from "../../../support/rpc/test-server.ts";
 
 /**
  * A fake cluster in which each member reports its event history, only acks, or does not respond.

@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test, vi } from "vitest";
-import { runScriptUnderTest } from "../../../../src/cli/handlers/script-trial.js";
-import { Subprocess } from "../../../../src/system/subprocess/subprocess.js";
+import { runScriptUnderTest } from "../../../../src/cli/handlers/script-trial.ts";
+import { Subprocess } from "../../../../src/system/subprocess/subprocess.ts";
 
 const input = { environment: process.env, stdin: new Uint8Array(), timeout: 0 };
 

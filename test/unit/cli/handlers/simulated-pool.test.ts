@@ -1,9 +1,9 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { runCommandLine } from "../../../../src/cli/main.js";
-import { FakeTerminal } from "../../../support/cli/fake-terminal.js";
-import { tempDir } from "../../../support/temp-dir.js";
+import { runCommandLine } from "../../../../src/cli/main.ts";
+import { FakeTerminal } from "../../../support/cli/fake-terminal.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 async function runTestCommand(...args: string[]) {
   const terminal = new FakeTerminal({ PATH: process.env.PATH });

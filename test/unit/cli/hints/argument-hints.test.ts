@@ -1,16 +1,16 @@
 import { chmodSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { parseArguments } from "../../../../src/cli/argv.js";
+import { parseArguments } from "../../../../src/cli/argv.ts";
 import {
   flattenCommandTree,
   loadCommandTree,
-} from "../../../../src/cli/completion/command-tree.js";
-import { findArgumentHints } from "../../../../src/cli/hints/argument-hints.js";
-import { commandRegistry } from "../../../../src/cli/registry.js";
-import { runAtTerminal, runCliCommand } from "../../../support/cli/run-command.js";
-import { TestRpcServer } from "../../../support/rpc/test-server.js";
-import { tempDir } from "../../../support/temp-dir.js";
+} from "../../../../src/cli/completion/command-tree.ts";
+import { findArgumentHints } from "../../../../src/cli/hints/argument-hints.ts";
+import { commandRegistry } from "../../../../src/cli/registry.ts";
+import { runAtTerminal, runCliCommand } from "../../../support/cli/run-command.ts";
+import { TestRpcServer } from "../../../support/rpc/test-server.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 const commands = flattenCommandTree(await loadCommandTree(commandRegistry)).map(
   ({ command }) => command,

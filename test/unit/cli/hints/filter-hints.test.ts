@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { runAtTerminal, runCliCommand } from "../../../support/cli/run-command.js";
-import { TestRpcServer } from "../../../support/rpc/test-server.js";
+import { runAtTerminal, runCliCommand } from "../../../support/cli/run-command.ts";
+import { TestRpcServer } from "../../../support/rpc/test-server.ts";
 
 const statusHint = (status: string): string =>
   `Warning: "${status}" is not a member status (expected alive, leaving, left or failed).\n`;

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
-import type { RpcQueryRecord } from "../../../../src/rpc/api.js";
-import { runCliCommand } from "../../../support/cli/run-command.js";
-import { createMember } from "../../../support/members.js";
-import { TestRpcServer } from "../../../support/rpc/test-server.js";
+import type { RpcQueryRecord } from "../../../../src/rpc/api.ts";
+import { runCliCommand } from "../../../support/cli/run-command.ts";
+import { createMember } from "../../../support/members.ts";
+import { TestRpcServer } from "../../../support/rpc/test-server.ts";
 
 /**
  * Starts a fake agent whose cluster has the given balancer members and their responses. Undefined

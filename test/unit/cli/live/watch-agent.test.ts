@@ -1,14 +1,14 @@
 import { expect, onTestFinished, test } from "vitest";
-import { OperatorError } from "../../../../src/base/errors.js";
+import { OperatorError } from "../../../../src/base/errors.ts";
 import {
   type AgentWatchOptions,
   type AgentWatchState,
   watchAgent,
-} from "../../../../src/cli/live/watch-agent.js";
-import { RpcClient } from "../../../../src/rpc/client.js";
-import { eventually } from "../../../support/harness/waiting.js";
-import { createMember } from "../../../support/members.js";
-import { TestRpcServer } from "../../../support/rpc/test-server.js";
+} from "../../../../src/cli/live/watch-agent.ts";
+import { RpcClient } from "../../../../src/rpc/client.ts";
+import { eventually } from "../../../support/harness/waiting.ts";
+import { createMember } from "../../../support/members.ts";
+import { TestRpcServer } from "../../../support/rpc/test-server.ts";
 
 const hour = 3_600_000;
 

@@ -1,17 +1,17 @@
 import { describe, expect, test } from "vitest";
-import { formatAddress } from "../../../../src/base/cluster/address.js";
-import type { Member } from "../../../../src/base/cluster/member.js";
-import { MemberListDigest } from "../../../../src/observe/view/view-digest.js";
+import { formatAddress } from "../../../../src/base/cluster/address.ts";
+import type { Member } from "../../../../src/base/cluster/member.ts";
+import { MemberListDigest } from "../../../../src/observe/view/view-digest.ts";
 import {
   handleMemberListRequest,
   memberListQueryName,
-} from "../../../../src/observe/view/view-query.js";
-import type { RpcQueryParams, RpcQueryRecord } from "../../../../src/rpc/api.js";
-import { getGossipAddress, startEmbeddedAgent } from "../../../support/agent/embedded-agent.js";
-import { runCliCommand } from "../../../support/cli/run-command.js";
-import { eventually } from "../../../support/harness/waiting.js";
-import { createMember } from "../../../support/members.js";
-import { TestRpcServer } from "../../../support/rpc/test-server.js";
+} from "../../../../src/observe/view/view-query.ts";
+import type { RpcQueryParams, RpcQueryRecord } from "../../../../src/rpc/api.ts";
+import { getGossipAddress, startEmbeddedAgent } from "../../../support/agent/embedded-agent.ts";
+import { runCliCommand } from "../../../support/cli/run-command.ts";
+import { eventually } from "../../../support/harness/waiting.ts";
+import { createMember } from "../../../support/members.ts";
+import { TestRpcServer } from "../../../support/rpc/test-server.ts";
 
 /** Starts a fake agent named `a` in a cluster where each member has the view given in `views`. */
 async function startFakeCluster(views: Readonly<Record<string, readonly Member[] | "serf">>) {

@@ -8,12 +8,12 @@ import {
   formatMembersAsShellVariables,
   formatMembersCsv,
   renderMembersTemplate,
-} from "../../../../src/cli/members/formats.js";
-import { anyCharacter } from "../../../support/arbitraries.js";
-import { runCliCommand } from "../../../support/cli/run-command.js";
-import { createMember } from "../../../support/members.js";
-import { TestRpcServer } from "../../../support/rpc/test-server.js";
-import { tempDir } from "../../../support/temp-dir.js";
+} from "../../../../src/cli/members/formats.ts";
+import { anyCharacter } from "../../../support/arbitraries.ts";
+import { runCliCommand } from "../../../support/cli/run-command.ts";
+import { createMember } from "../../../support/members.ts";
+import { TestRpcServer } from "../../../support/rpc/test-server.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 const cluster = [
   createMember("web-2", { ip: "10.0.0.2", port: 7947, tags: { role: "web", "data-center": "b" } }),

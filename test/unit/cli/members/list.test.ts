@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { runCliCommand } from "../../../support/cli/run-command.js";
-import { createMember } from "../../../support/members.js";
-import { TestRpcServer } from "../../../support/rpc/test-server.js";
+import { runCliCommand } from "../../../support/cli/run-command.ts";
+import { createMember } from "../../../support/members.ts";
+import { TestRpcServer } from "../../../support/rpc/test-server.ts";
 
 const hold = { penalty: 3, until: "2030-01-01T00:00:00.000Z" };
 

@@ -1,13 +1,13 @@
 import { stripVTControlCharacters } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
-import { runCommandLine } from "../../../../src/cli/main.js";
-import { diffMemberLists } from "../../../../src/cli/members/changes.js";
-import { FakeScreen, FakeTerminal } from "../../../support/cli/fake-terminal.js";
-import { startCommand } from "../../../support/cli/run-command.js";
-import { freshIp } from "../../../support/harness/loopback.js";
-import { eventually } from "../../../support/harness/waiting.js";
-import { createMember } from "../../../support/members.js";
-import { TestRpcServer } from "../../../support/rpc/test-server.js";
+import { runCommandLine } from "../../../../src/cli/main.ts";
+import { diffMemberLists } from "../../../../src/cli/members/changes.ts";
+import { FakeScreen, FakeTerminal } from "../../../support/cli/fake-terminal.ts";
+import { startCommand } from "../../../support/cli/run-command.ts";
+import { freshIp } from "../../../support/harness/loopback.ts";
+import { eventually } from "../../../support/harness/waiting.ts";
+import { createMember } from "../../../support/members.ts";
+import { TestRpcServer } from "../../../support/rpc/test-server.ts";
 
 const web = createMember("web", { tags: { role: "web", zone: "1" } });
 

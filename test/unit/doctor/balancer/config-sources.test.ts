@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { listConfigSources } from "../../../../src/doctor/balancer/config-sources.js";
-import { TestDirectory } from "../helpers.js";
+import { listConfigSources } from "../../../../src/doctor/balancer/config-sources.ts";
+import { TestDirectory } from "../helpers.ts";
 
 test.for([
   { names: ["a.cfg", "main.cfg", "a.new"], managed: [], files: ["main.cfg"], isWhole: true },

@@ -1,8 +1,8 @@
 import { once } from "node:events";
 import { createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { createProxyRemedies } from "../../../../src/doctor/balancer/handler-remedies.js";
-import { TestDirectory } from "../helpers.js";
+import { createProxyRemedies } from "../../../../src/doctor/balancer/handler-remedies.ts";
+import { TestDirectory } from "../helpers.ts";
 
 /** Returns the remedies for a script, with DIR in place of a directory that contains master.sock. */
 async function getRemedies(line: string, handlerEnv = {}) {

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { checkListedMembers } from "../../../../src/doctor/balancer/listed-members.js";
-import { address } from "../../../support/cluster/swim-host.js";
-import { createMember } from "../../../support/members.js";
+import { checkListedMembers } from "../../../../src/doctor/balancer/listed-members.ts";
+import { address } from "../../../support/cluster/swim-host.ts";
+import { createMember } from "../../../support/members.ts";
 
 function memberAt(ip: string, name: string, role: string, status: string) {
   return { ...createMember(name, { status, tags: { role } }), address: address(`${ip}:7946`) };

@@ -1,11 +1,11 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { checkProxy } from "../../../../src/doctor/balancer/proxy-setup.js";
-import { ApplicationProblemCache } from "../../../../src/doctor/peer-client.js";
-import { freshIp } from "../../../support/harness/loopback.js";
-import { closedPort } from "../../../support/system/ports.js";
-import { formatProblems, summarizeFindings, TestDirectory } from "../helpers.js";
+import { checkProxy } from "../../../../src/doctor/balancer/proxy-setup.ts";
+import { ApplicationProblemCache } from "../../../../src/doctor/peer-client.ts";
+import { freshIp } from "../../../support/harness/loopback.ts";
+import { closedPort } from "../../../support/system/ports.ts";
+import { formatProblems, summarizeFindings, TestDirectory } from "../helpers.ts";
 
 async function listen(ip: string): Promise<number> {
   const server = createServer((socket) => socket.on("error", () => {}).write("hello"));

@@ -1,11 +1,11 @@
 import { expect, test, vi } from "vitest";
-import { checkServers } from "../../../../src/doctor/balancer/server-reachability.js";
-import { ApplicationProblemCache } from "../../../../src/doctor/peer-client.js";
-import { createMember } from "../../../support/members.js";
-import { formatProblems } from "../helpers.js";
+import { checkServers } from "../../../../src/doctor/balancer/server-reachability.ts";
+import { ApplicationProblemCache } from "../../../../src/doctor/peer-client.ts";
+import { createMember } from "../../../support/members.ts";
+import { formatProblems } from "../helpers.ts";
 
 // A remote host that refuses connections cannot be set up without privileges.
-vi.mock("../../../../src/system/network/probe.js", async (importOriginal) => ({
+vi.mock("../../../../src/system/network/probe.ts", async (importOriginal) => ({
   ...(await importOriginal()),
   probeSocket: () => Promise.reject(Object.assign(new Error("refused"), { code: "ECONNREFUSED" })),
 }));

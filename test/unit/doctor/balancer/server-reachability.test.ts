@@ -4,16 +4,16 @@ import { expect, onTestFinished, test } from "vitest";
 import {
   checkServers,
   type ServerCheckDeps,
-} from "../../../../src/doctor/balancer/server-reachability.js";
-import { ApplicationProblemCache } from "../../../../src/doctor/peer-client.js";
+} from "../../../../src/doctor/balancer/server-reachability.ts";
+import { ApplicationProblemCache } from "../../../../src/doctor/peer-client.ts";
 import {
   getPortListenStatus,
   parseListeningSockets,
-} from "../../../../src/system/network/listening-sockets.js";
-import { parseTestIp } from "../../../support/agent/loopback-member.js";
-import { freshIp, requireLoopbackRange } from "../../../support/harness/loopback.js";
-import { closedPort } from "../../../support/system/ports.js";
-import { formatProblems, summarizeFindings } from "../helpers.js";
+} from "../../../../src/system/network/listening-sockets.ts";
+import { parseTestIp } from "../../../support/agent/loopback-member.ts";
+import { freshIp, requireLoopbackRange } from "../../../support/harness/loopback.ts";
+import { closedPort } from "../../../support/system/ports.ts";
+import { formatProblems, summarizeFindings } from "../helpers.ts";
 
 const ip = freshIp();
 

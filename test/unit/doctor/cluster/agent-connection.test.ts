@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
-import { asOperatorErrorOrRethrow } from "../../../../src/base/errors.js";
+import { asOperatorErrorOrRethrow } from "../../../../src/base/errors.ts";
 import {
   checkAgent,
   openAgentConnection,
-} from "../../../../src/doctor/cluster/agent-connection.js";
-import type { DoctorOptions } from "../../../../src/doctor/options.js";
-import { TestRpcServer } from "../../../support/rpc/test-server.js";
-import { refuseConnections } from "../../../support/system/refuse-connections.js";
+} from "../../../../src/doctor/cluster/agent-connection.ts";
+import type { DoctorOptions } from "../../../../src/doctor/options.ts";
+import { TestRpcServer } from "../../../support/rpc/test-server.ts";
+import { refuseConnections } from "../../../support/system/refuse-connections.ts";
 
 async function diagnose(target: DoctorOptions["target"]) {
   const options = { target, agentConfig: { isConfigured: false }, proxyConfigs: [], services: [] };

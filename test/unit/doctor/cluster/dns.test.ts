@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { checkDnsResolution } from "../../../../src/doctor/cluster/dns.js";
-import type { Resolution } from "../../../../src/observe/resolution.js";
-import { formatProblems, summarizeFindings } from "../helpers.js";
+import { checkDnsResolution } from "../../../../src/doctor/cluster/dns.ts";
+import type { Resolution } from "../../../../src/observe/resolution.ts";
+import { formatProblems, summarizeFindings } from "../helpers.ts";
 
 const name = "web1.node.my.cluster";
 const resolution: Resolution = {

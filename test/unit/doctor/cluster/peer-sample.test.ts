@@ -1,6 +1,6 @@
 import { expect, test, vi } from "vitest";
-import { checkPeerSample } from "../../../../src/doctor/cluster/peer-sample.js";
-import { createMember } from "../../../support/members.js";
+import { checkPeerSample } from "../../../../src/doctor/cluster/peer-sample.ts";
+import { createMember } from "../../../support/members.ts";
 
 /** Checks three members, of which web2 is unresponsive. */
 async function checkWithSilentPeer(aliveAtWeb1) {

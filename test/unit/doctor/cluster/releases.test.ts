@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { checkReleases } from "../../../../src/doctor/cluster/releases.js";
-import { summarizeFindings } from "../helpers.js";
+import { checkReleases } from "../../../../src/doctor/cluster/releases.ts";
+import { summarizeFindings } from "../helpers.ts";
 
 test.for([
   {

@@ -1,11 +1,11 @@
 import { describe, expect, test } from "vitest";
-import { getProgramName, parseFirstShellCommand } from "../../../../src/base/text/shell-words.js";
-import { checkHandler, checkHandlerRuns } from "../../../../src/doctor/handlers/handlers.js";
-import { checkMemberEventCoverage } from "../../../../src/doctor/handlers/member-events.js";
-import type { HandlerRun, HandlerStatus } from "../../../../src/observe/handler-run.js";
-import { handlersDir } from "../../../support/handlers/handler-sandbox.js";
-import { createMember } from "../../../support/members.js";
-import { createSearchPath, formatProblems, summarizeFindings, TestDirectory } from "../helpers.js";
+import { getProgramName, parseFirstShellCommand } from "../../../../src/base/text/shell-words.ts";
+import { checkHandler, checkHandlerRuns } from "../../../../src/doctor/handlers/handlers.ts";
+import { checkMemberEventCoverage } from "../../../../src/doctor/handlers/member-events.ts";
+import type { HandlerRun, HandlerStatus } from "../../../../src/observe/handler-run.ts";
+import { handlersDir } from "../../../support/handlers/handler-sandbox.ts";
+import { createMember } from "../../../support/members.ts";
+import { createSearchPath, formatProblems, summarizeFindings, TestDirectory } from "../helpers.ts";
 
 test.for([
   { filters: ["member-leave"], state: "ready", found: /none takes member-failed/ },

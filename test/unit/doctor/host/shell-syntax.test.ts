@@ -1,10 +1,10 @@
 import { existsSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { checkHandler } from "../../../../src/doctor/handlers/handlers.js";
-import { findScriptArgument } from "../../../../src/doctor/handlers/script-argument.js";
-import { findProgram, missingPrograms, missingVersion } from "../../../support/system/programs.js";
-import { formatProblems, summarizeFindings, TestDirectory } from "../helpers.js";
+import { checkHandler } from "../../../../src/doctor/handlers/handlers.ts";
+import { findScriptArgument } from "../../../../src/doctor/handlers/script-argument.ts";
+import { findProgram, missingPrograms, missingVersion } from "../../../support/system/programs.ts";
+import { formatProblems, summarizeFindings, TestDirectory } from "../helpers.ts";
 
 // Earlier versions have other codes for portability problems.
 const lacksShellcheck = missingVersion("shellcheck", "ShellCheck", "0.7.2");

@@ -1,8 +1,8 @@
 import { once } from "node:events";
 import { createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { checkServiceCanStart } from "../../../../src/doctor/startup/agent-start.js";
-import { createSearchPath, formatProblems, summarizeFindings, TestDirectory } from "../helpers.js";
+import { checkServiceCanStart } from "../../../../src/doctor/startup/agent-start.ts";
+import { createSearchPath, formatProblems, summarizeFindings, TestDirectory } from "../helpers.ts";
 
 async function runCheck(command: string, dir: TestDirectory, shouldStart = false) {
   const path = createSearchPath();

@@ -1,19 +1,19 @@
 import { expect, test, vi } from "vitest";
-import { listLocalIps } from "../../../../src/doctor/host/ports.js";
-import { checkApplication } from "../../../../src/doctor/startup/application.js";
-import { createMember } from "../../../support/members.js";
-import { createSearchPath, summarizeFindings } from "../helpers.js";
+import { listLocalIps } from "../../../../src/doctor/host/ports.ts";
+import { checkApplication } from "../../../../src/doctor/startup/application.ts";
+import { createMember } from "../../../support/members.ts";
+import { createSearchPath, summarizeFindings } from "../helpers.ts";
 
 // The host's addresses cannot be changed without privileges.
-vi.mock("../../../../src/doctor/host/ports.js", async (importOriginal) => ({
+vi.mock("../../../../src/doctor/host/ports.ts", async (importOriginal) => ({
   ...(await importOriginal()),
   listLocalIps: vi.fn(),
 }));
-vi.mock("../../../../src/system/network/listening-sockets.js", async (importOriginal) => ({
+vi.mock("../../../../src/system/network/listening-sockets.ts", async (importOriginal) => ({
   ...(await importOriginal()),
   listProcessTreeListeners: async () => [{ ip: "0.0.0.0", port: 8_080 }],
 }));
-vi.mock("../../../../src/system/network/probe.js", async (importOriginal) => ({
+vi.mock("../../../../src/system/network/probe.ts", async (importOriginal) => ({
   ...(await importOriginal()),
   tryConnect: async () => Object.assign(new Error("refused"), { code: "ECONNREFUSED" }),
 }));

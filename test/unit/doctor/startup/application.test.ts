@@ -3,13 +3,13 @@ import { once } from "node:events";
 import { createServer } from "node:net";
 import { networkInterfaces } from "node:os";
 import { expect, onTestFinished, test } from "vitest";
-import { checkApplication, dropForeignPid } from "../../../../src/doctor/startup/application.js";
-import { parsePortTag } from "../../../../src/doctor/startup/application-ports.js";
-import type { ApplicationStatus } from "../../../../src/observe/agent-setup.js";
-import { parseTestIp } from "../../../support/agent/loopback-member.js";
-import { freshIp } from "../../../support/harness/loopback.js";
-import { closedPort, servicePort } from "../../../support/system/ports.js";
-import { createSearchPath, formatProblems, summarizeFindings, TestDirectory } from "../helpers.js";
+import { checkApplication, dropForeignPid } from "../../../../src/doctor/startup/application.ts";
+import { parsePortTag } from "../../../../src/doctor/startup/application-ports.ts";
+import type { ApplicationStatus } from "../../../../src/observe/agent-setup.ts";
+import { parseTestIp } from "../../../support/agent/loopback-member.ts";
+import { freshIp } from "../../../support/harness/loopback.ts";
+import { closedPort, servicePort } from "../../../support/system/ports.ts";
+import { createSearchPath, formatProblems, summarizeFindings, TestDirectory } from "../helpers.ts";
 
 const exitedState: ApplicationStatus = {
   command: ["/bin/sleep"],

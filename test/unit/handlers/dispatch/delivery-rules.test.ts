@@ -1,11 +1,11 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { formatIp } from "../../../../src/base/cluster/address.js";
-import { createTestSerfContext, runTimers } from "../../../support/cluster/serf-context.js";
-import { userEvent } from "../../../support/handlers/handler-events.js";
-import { VirtualHub } from "../../../support/handlers/virtual-hub.js";
-import { createMember } from "../../../support/members.js";
-import { sampleSize } from "../../../support/seeds.js";
+import { formatIp } from "../../../../src/base/cluster/address.ts";
+import { createTestSerfContext, runTimers } from "../../../support/cluster/serf-context.ts";
+import { userEvent } from "../../../support/handlers/handler-events.ts";
+import { VirtualHub } from "../../../support/handlers/virtual-hub.ts";
+import { createMember } from "../../../support/members.ts";
+import { sampleSize } from "../../../support/seeds.ts";
 
 /* Checks the rules under "Delivery" in docs/reference/handlers.md, from the coalescer to the scripts. */
 

@@ -1,15 +1,15 @@
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import type { Member } from "../../../../src/base/cluster/member.js";
-import { OperatorError } from "../../../../src/base/errors.js";
-import { parseEventHandlerSpec } from "../../../../src/handlers/dispatch/handler-spec.js";
-import type { SerfEvent } from "../../../../src/serf/events.js";
-import { memberEvent, query, userEvent } from "../../../support/handlers/handler-events.js";
-import { createTestHub } from "../../../support/handlers/handler-scripts.js";
-import { eventually } from "../../../support/harness/waiting.js";
-import { createMember } from "../../../support/members.js";
-import { tempDir } from "../../../support/temp-dir.js";
-import { openTestJournal } from "../journal/journal-fixture.js";
+import type { Member } from "../../../../src/base/cluster/member.ts";
+import { OperatorError } from "../../../../src/base/errors.ts";
+import { parseEventHandlerSpec } from "../../../../src/handlers/dispatch/handler-spec.ts";
+import type { SerfEvent } from "../../../../src/serf/events.ts";
+import { memberEvent, query, userEvent } from "../../../support/handlers/handler-events.ts";
+import { createTestHub } from "../../../support/handlers/handler-scripts.ts";
+import { eventually } from "../../../support/harness/waiting.ts";
+import { createMember } from "../../../support/members.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
+import { openTestJournal } from "../journal/journal-fixture.ts";
 
 test("delivers each matching event to a subscriber once, and none after it unsubscribes", () => {
   const { hub } = createTestHub([]);

@@ -1,12 +1,12 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { SeededRandom } from "../../../../src/base/random.js";
-import { minutes, seconds } from "../../../../src/base/units.js";
-import { timingProfiles } from "../../../../src/swim/config.js";
-import { SerfHarness } from "../../../support/cluster/serf-harness.js";
-import { serverListFilters } from "../../../support/handlers/model-script.js";
-import { SlowScript } from "../../../support/handlers/slow-script.js";
-import { sampleSize } from "../../../support/seeds.js";
+import { SeededRandom } from "../../../../src/base/random.ts";
+import { minutes, seconds } from "../../../../src/base/units.ts";
+import { timingProfiles } from "../../../../src/swim/config.ts";
+import { SerfHarness } from "../../../support/cluster/serf-harness.ts";
+import { serverListFilters } from "../../../support/handlers/model-script.ts";
+import { SlowScript } from "../../../support/handlers/slow-script.ts";
+import { sampleSize } from "../../../support/seeds.ts";
 
 /** An action on a member, followed by a pause. */
 interface Step {

@@ -2,21 +2,21 @@ import { existsSync, readdirSync, writeFileSync } from "node:fs";
 import { constants as osConstants } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { OperatorError } from "../../../../src/base/errors.js";
-import { getProgramName } from "../../../../src/base/text/shell-words.js";
-import { HandlerJournal } from "../../../../src/handlers/journal/handler-journal.js";
-import type { SerfEvent } from "../../../../src/serf/events.js";
-import { scheduleTimeout } from "../../../../src/system/timers.js";
+import { OperatorError } from "../../../../src/base/errors.ts";
+import { getProgramName } from "../../../../src/base/text/shell-words.ts";
+import { HandlerJournal } from "../../../../src/handlers/journal/handler-journal.ts";
+import type { SerfEvent } from "../../../../src/serf/events.ts";
+import { scheduleTimeout } from "../../../../src/system/timers.ts";
 import {
   createRecordingLog,
   memberEvent,
   query,
   userEvent,
-} from "../../../support/handlers/handler-events.js";
-import { createTestHub, hasExited } from "../../../support/handlers/handler-scripts.js";
-import { eventually } from "../../../support/harness/waiting.js";
-import { createMember } from "../../../support/members.js";
-import { missingPrograms } from "../../../support/system/programs.js";
+} from "../../../support/handlers/handler-events.ts";
+import { createTestHub, hasExited } from "../../../support/handlers/handler-scripts.ts";
+import { eventually } from "../../../support/harness/waiting.ts";
+import { createMember } from "../../../support/members.ts";
+import { missingPrograms } from "../../../support/system/programs.ts";
 
 const web = createMember("w\t1", { port: 8001, tags: { role: "web", "a-b.c": "1,2=3" } });
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { OperatorError } from "../../../../src/base/errors.js";
+import { OperatorError } from "../../../../src/base/errors.ts";
 import {
   formatEventFilter,
   formatHandlerStatsKey,
@@ -8,10 +8,10 @@ import {
   parseEventHandlerSpec,
   parseStreamFilters,
   validateBackgroundScripts,
-} from "../../../../src/handlers/dispatch/handler-spec.js";
-import type { SerfEvent } from "../../../../src/serf/events.js";
-import { memberEvent, query, userEvent } from "../../../support/handlers/handler-events.js";
-import { createMember } from "../../../support/members.js";
+} from "../../../../src/handlers/dispatch/handler-spec.ts";
+import type { SerfEvent } from "../../../../src/serf/events.ts";
+import { memberEvent, query, userEvent } from "../../../support/handlers/handler-events.ts";
+import { createMember } from "../../../support/members.ts";
 
 describe("parseEventHandlerSpec", () => {
   test.for([

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
-import { logHandlerProblems } from "../../../../src/agent/preflight/handler-checks.js";
-import { parseAnyHandlerSpec } from "../../../../src/handlers/dispatch/handler-spec.js";
-import { change, createRecordingLog, userEvent } from "../../../support/handlers/handler-events.js";
-import { createTestHub } from "../../../support/handlers/handler-scripts.js";
-import { createPool, poolServer, VirtualHub } from "../../../support/handlers/virtual-hub.js";
+import { logHandlerProblems } from "../../../../src/agent/preflight/handler-checks.ts";
+import { parseAnyHandlerSpec } from "../../../../src/handlers/dispatch/handler-spec.ts";
+import { change, createRecordingLog, userEvent } from "../../../support/handlers/handler-events.ts";
+import { createTestHub } from "../../../support/handlers/handler-scripts.ts";
+import { createPool, poolServer, VirtualHub } from "../../../support/handlers/virtual-hub.ts";
 
 /** Checks that each message has been logged, and that no line has an argument. */
 function expectMessages(lines: readonly string[], ...messages: string[]): void {

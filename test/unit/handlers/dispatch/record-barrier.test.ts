@@ -1,8 +1,8 @@
 import { describe, expect, test, vi } from "vitest";
-import { RecordBarrier } from "../../../../src/handlers/dispatch/record-barrier.js";
-import { query, userEvent } from "../../../support/handlers/handler-events.js";
-import { createTestHub } from "../../../support/handlers/handler-scripts.js";
-import { VirtualHost } from "../../../support/lb/virtual-host.js";
+import { RecordBarrier } from "../../../../src/handlers/dispatch/record-barrier.ts";
+import { query, userEvent } from "../../../support/handlers/handler-events.ts";
+import { createTestHub } from "../../../support/handlers/handler-scripts.ts";
+import { VirtualHost } from "../../../support/lb/virtual-host.ts";
 
 function createBarrier() {
   const host = new VirtualHost();

@@ -1,12 +1,12 @@
 import { describe, expect, test } from "vitest";
-import { change, memberEvent } from "../../../support/handlers/handler-events.js";
+import { change, memberEvent } from "../../../support/handlers/handler-events.ts";
 import {
   createManualHub,
   createPool,
   poolServer,
   VirtualHub,
-} from "../../../support/handlers/virtual-hub.js";
-import { createMember } from "../../../support/members.js";
+} from "../../../support/handlers/virtual-hub.ts";
+import { createMember } from "../../../support/members.ts";
 
 const [a, b, c] = [poolServer("a"), poolServer("b"), poolServer("c")];
 

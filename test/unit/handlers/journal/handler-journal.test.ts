@@ -1,13 +1,13 @@
 import { appendFileSync, readFileSync, statSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { OperatorError } from "../../../../src/base/errors.js";
-import { parseJournalLine } from "../../../../src/handlers/journal/journal-lines.js";
-import type { HandlerFinishedEvent } from "../../../../src/observe/agent-event.js";
-import { memberEvent, query, userEvent } from "../../../support/handlers/handler-events.js";
-import { createMember } from "../../../support/members.js";
-import { tempDir } from "../../../support/temp-dir.js";
-import { createTestJournal, openTestJournal } from "./journal-fixture.js";
+import { OperatorError } from "../../../../src/base/errors.ts";
+import { parseJournalLine } from "../../../../src/handlers/journal/journal-lines.ts";
+import type { HandlerFinishedEvent } from "../../../../src/observe/agent-event.ts";
+import { memberEvent, query, userEvent } from "../../../support/handlers/handler-events.ts";
+import { createMember } from "../../../support/members.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
+import { createTestJournal, openTestJournal } from "./journal-fixture.ts";
 
 const joined = (...names: string[]) =>
   memberEvent("member-join", ...names.map((name) => createMember(name)));

@@ -1,10 +1,10 @@
 import {
   HandlerJournal,
   type HandlerJournalDeps,
-} from "../../../../src/handlers/journal/handler-journal.js";
-import { toHandlerRun } from "../../../../src/handlers/journal/run-record.js";
-import type { HandlerEvent } from "../../../../src/handlers/script/handler-input.js";
-import { createRecordingLog } from "../../../support/handlers/handler-events.js";
+} from "../../../../src/handlers/journal/handler-journal.ts";
+import { toHandlerRun } from "../../../../src/handlers/journal/run-record.ts";
+import type { HandlerEvent } from "../../../../src/handlers/script/handler-input.ts";
+import { createRecordingLog } from "../../../support/handlers/handler-events.ts";
 
 /** Creates a journal with a manual clock. */
 export function createTestJournal(overrides: Partial<HandlerJournalDeps> = {}) {

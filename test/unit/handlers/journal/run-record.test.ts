@@ -2,9 +2,9 @@ import { expect, test } from "vitest";
 import {
   type RunRecord,
   rebuildEventForRerun,
-} from "../../../../src/handlers/journal/run-record.js";
-import { memberEvent, userEvent } from "../../../support/handlers/handler-events.js";
-import { createMember } from "../../../support/members.js";
+} from "../../../../src/handlers/journal/run-record.ts";
+import { memberEvent, userEvent } from "../../../support/handlers/handler-events.ts";
+import { createMember } from "../../../support/members.ts";
 
 const [alive, failed] = [createMember("a"), createMember("a", { status: "failed" })];
 const message = userEvent("deploy");

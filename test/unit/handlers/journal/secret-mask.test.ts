@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { redactSecrets } from "../../../../src/handlers/journal/run-record.js";
+import { redactSecrets } from "../../../../src/handlers/journal/run-record.ts";
 
 test.for([
   { text: "token is s3cret-token.", isCut: false, masked: "token is ***." },

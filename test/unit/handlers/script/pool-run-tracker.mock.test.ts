@@ -1,15 +1,15 @@
 import { Socket } from "node:net";
 import { expect, test, vi } from "vitest";
-import { PoolRunTracker } from "../../../../src/handlers/script/pool-run-tracker.js";
-import { findClientProcess } from "../../../../src/system/network/client-process.js";
+import { PoolRunTracker } from "../../../../src/handlers/script/pool-run-tracker.ts";
+import { findClientProcess } from "../../../../src/system/network/client-process.ts";
 import {
   isStillRunning,
   listPids,
   readProcessEntries,
-} from "../../../../src/system/processes/processes.js";
+} from "../../../../src/system/processes/processes.ts";
 
-vi.mock("../../../../src/system/processes/processes.js");
-vi.mock("../../../../src/system/network/client-process.js");
+vi.mock("../../../../src/system/processes/processes.ts");
+vi.mock("../../../../src/system/network/client-process.ts");
 
 const init = { pid: 1, session: 1, startTicks: 0 };
 const leftover = { pid: 8, session: 7, startTicks: Number.MAX_SAFE_INTEGER };

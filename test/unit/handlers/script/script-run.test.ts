@@ -1,8 +1,8 @@
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { ScriptRun } from "../../../../src/handlers/script/script-run.js";
-import { tempDir } from "../../../support/temp-dir.js";
+import { ScriptRun } from "../../../../src/handlers/script/script-run.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 /** Starts a script whose timers never fire, and returns the delays that it schedules. */
 function start(script: string, timeout = 0) {

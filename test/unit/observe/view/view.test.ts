@@ -4,7 +4,7 @@ import {
   type MemberDigestEntry,
   MemberListDigest,
   memberListBucketCount,
-} from "../../../../src/observe/view/view-digest.js";
+} from "../../../../src/observe/view/view-digest.ts";
 import {
   encodeMemberListRequest,
   findMemberListDifferences,
@@ -12,8 +12,8 @@ import {
   parseBucketDigestsResponse,
   parseMemberListDigestResponse,
   parseMemberListPageResponse,
-} from "../../../../src/observe/view/view-query.js";
-import { anyCharacter, mutatedJson } from "../../../support/arbitraries.js";
+} from "../../../../src/observe/view/view-query.ts";
+import { anyCharacter, mutatedJson } from "../../../support/arbitraries.ts";
 
 function entry(name: string, overrides: Partial<MemberDigestEntry> = {}): MemberDigestEntry {
   return {

@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
-import type { AgentEvent } from "../../../../src/observe/agent-event.js";
-import type { Diagnosis } from "../../../../src/observe/why/diagnosis.js";
-import { explainMemberHistory } from "../../../../src/observe/why/explain.js";
-import type { MemberReport, PeerFailure } from "../../../../src/observe/why/member-report.js";
-import type { ProbeTimeoutObservation } from "../../../../src/swim/observation.js";
-import { plainFormatter } from "../reporting-cluster.js";
+import type { AgentEvent } from "../../../../src/observe/agent-event.ts";
+import type { Diagnosis } from "../../../../src/observe/why/diagnosis.ts";
+import { explainMemberHistory } from "../../../../src/observe/why/explain.ts";
+import type { MemberReport, PeerFailure } from "../../../../src/observe/why/member-report.ts";
+import type { ProbeTimeoutObservation } from "../../../../src/swim/observation.ts";
+import { plainFormatter } from "../reporting-cluster.ts";
 
 /**
  * Builds a member report with `events` one second apart, starting at 100 s, and acks at the given

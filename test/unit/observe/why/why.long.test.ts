@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
-import { formatTimelineRow } from "../../../../src/observe/why/timeline.js";
-import type { ClusterNode } from "../../../support/cluster/serf-cluster.js";
-import { seeds } from "../../../support/seeds.js";
-import { plainFormatter, ReportingCluster } from "../reporting-cluster.js";
+import { formatTimelineRow } from "../../../../src/observe/why/timeline.ts";
+import type { ClusterNode } from "../../../support/cluster/serf-cluster.ts";
+import { seeds } from "../../../support/seeds.ts";
+import { plainFormatter, ReportingCluster } from "../reporting-cluster.ts";
 
 const peers = ["a", "b", "c", "d"];
 const allNames = [...peers, "web"];

@@ -4,7 +4,7 @@ import {
   formatBlockRecord,
   parseBlockRecord,
   stripBlockRecords,
-} from "../../../../src/proxies/blocks/block-record.js";
+} from "../../../../src/proxies/blocks/block-record.ts";
 
 test("a record round-trips, in lines of at most 100 characters", async () => {
   const items = fc.array(fc.stringMatching(/^[\w.:/-]{1,20}$/), { maxLength: 40, size: "max" });

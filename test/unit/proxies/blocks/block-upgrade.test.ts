@@ -1,16 +1,16 @@
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { findManagedBlocks } from "../../../../src/proxies/blocks/marker.js";
-import { openProxyDriver } from "../../../../src/proxies/file-balancer.js";
-import { adoptStaticServers } from "../../../../src/proxies/policy/adoption.js";
-import { emptyAdoptionRecord } from "../../../../src/proxies/policy/adoption-record.js";
-import { decodeLbConfig } from "../../../../src/rotation/config/config-file.js";
-import type { DesiredServer } from "../../../../src/rotation/model/desired-state.js";
-import { createFailedObservation } from "../../../../src/rotation/model/live-state.js";
-import { createMemoryStore } from "../../../support/lb/samples.js";
-import { createDesiredServer } from "../../../support/members.js";
-import { RecordedLog } from "../../../support/recorded-log.js";
-import { tempDir } from "../../../support/temp-dir.js";
+import { findManagedBlocks } from "../../../../src/proxies/blocks/marker.ts";
+import { openProxyDriver } from "../../../../src/proxies/file-balancer.ts";
+import { adoptStaticServers } from "../../../../src/proxies/policy/adoption.ts";
+import { emptyAdoptionRecord } from "../../../../src/proxies/policy/adoption-record.ts";
+import { decodeLbConfig } from "../../../../src/rotation/config/config-file.ts";
+import type { DesiredServer } from "../../../../src/rotation/model/desired-state.ts";
+import { createFailedObservation } from "../../../../src/rotation/model/live-state.ts";
+import { createMemoryStore } from "../../../support/lb/samples.ts";
+import { createDesiredServer } from "../../../support/members.ts";
+import { RecordedLog } from "../../../support/recorded-log.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 // How blocks of earlier releases and hand-written blocks are rendered. Unless a test passes a store,
 // every render starts without saved state. test/traffic/balancer/upgrade.test.ts runs the real releases.

@@ -2,20 +2,20 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { isRecordLine } from "../../../../src/proxies/blocks/block-record.js";
-import { findManagedBlocks } from "../../../../src/proxies/blocks/marker.js";
-import { openProxyDriver } from "../../../../src/proxies/file-balancer.js";
-import { parseServerLines } from "../../../../src/proxies/haproxy/config/server-lines.js";
-import { parseUpstreamServers } from "../../../../src/proxies/nginx/server-lines.js";
-import type { BalancerConfig } from "../../../../src/rotation/config/config.js";
-import { decodeLbConfig } from "../../../../src/rotation/config/config-file.js";
-import type { DesiredState } from "../../../../src/rotation/model/desired-state.js";
-import type { LbMember } from "../../../../src/rotation/model/membership-view.js";
-import { BalancerPolicy } from "../../../../src/rotation/policy/policy.js";
-import { anyCharacter } from "../../../support/arbitraries.js";
-import { hostileMembers, unrelatedMembers } from "../../../support/handlers/hostile-members.js";
-import { RecordedLog } from "../../../support/recorded-log.js";
-import { tempDir } from "../../../support/temp-dir.js";
+import { isRecordLine } from "../../../../src/proxies/blocks/block-record.ts";
+import { findManagedBlocks } from "../../../../src/proxies/blocks/marker.ts";
+import { openProxyDriver } from "../../../../src/proxies/file-balancer.ts";
+import { parseServerLines } from "../../../../src/proxies/haproxy/config/server-lines.ts";
+import { parseUpstreamServers } from "../../../../src/proxies/nginx/server-lines.ts";
+import type { BalancerConfig } from "../../../../src/rotation/config/config.ts";
+import { decodeLbConfig } from "../../../../src/rotation/config/config-file.ts";
+import type { DesiredState } from "../../../../src/rotation/model/desired-state.ts";
+import type { LbMember } from "../../../../src/rotation/model/membership-view.ts";
+import { BalancerPolicy } from "../../../../src/rotation/policy/policy.ts";
+import { anyCharacter } from "../../../support/arbitraries.ts";
+import { hostileMembers, unrelatedMembers } from "../../../support/handlers/hostile-members.ts";
+import { RecordedLog } from "../../../support/recorded-log.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 /** Strings that could break out of a token, line or block in any file that we write. */
 const fragments = [

@@ -1,12 +1,12 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { OperatorError } from "../../../../src/base/errors.js";
+import { OperatorError } from "../../../../src/base/errors.ts";
 import {
   copyManagedBlocks,
   findManagedBlocks,
   replaceManagedBlocks,
-} from "../../../../src/proxies/blocks/marker.js";
-import { anyCharacter } from "../../../support/arbitraries.js";
+} from "../../../../src/proxies/blocks/marker.ts";
+import { anyCharacter } from "../../../support/arbitraries.ts";
 
 const file = `backend web
   balance leastconn

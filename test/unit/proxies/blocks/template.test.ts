@@ -2,10 +2,10 @@ import { spawnSync } from "node:child_process";
 import { chmodSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { OperatorError } from "../../../../src/base/errors.js";
-import { renderTemplate } from "../../../../src/proxies/blocks/template.js";
-import type { DesiredServer, DesiredState } from "../../../../src/rotation/model/desired-state.js";
-import { tempDir } from "../../../support/temp-dir.js";
+import { OperatorError } from "../../../../src/base/errors.ts";
+import { renderTemplate } from "../../../../src/proxies/blocks/template.ts";
+import type { DesiredServer, DesiredState } from "../../../../src/rotation/model/desired-state.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 function server(node: string, ip: string, overrides: Partial<DesiredServer> = {}): DesiredServer {
   const defaults = { port: 80, weight: 100, admission: "ready", cause: "alive" } as const;

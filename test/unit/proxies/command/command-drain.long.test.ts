@@ -3,21 +3,21 @@ import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { stripBlockRecords } from "../../../../src/proxies/blocks/block-record.js";
-import { createGenericProxyDriver } from "../../../../src/proxies/command/command-proxy.js";
-import { applyInheritedOptions } from "../../../../src/proxies/policy/adoption-record.js";
-import { decodeLbConfig } from "../../../../src/rotation/config/config-file.js";
+import { stripBlockRecords } from "../../../../src/proxies/blocks/block-record.ts";
+import { createGenericProxyDriver } from "../../../../src/proxies/command/command-proxy.ts";
+import { applyInheritedOptions } from "../../../../src/proxies/policy/adoption-record.ts";
+import { decodeLbConfig } from "../../../../src/rotation/config/config-file.ts";
 import type {
   DesiredPool,
   DesiredServer,
   DesiredState,
-} from "../../../../src/rotation/model/desired-state.js";
-import type { LiveServer } from "../../../../src/rotation/model/live-state.js";
-import { toLiveServer } from "../../../../src/rotation/model/loaded-servers.js";
-import { GenericOldWorkers } from "../../../../src/rotation/old-workers/generic-old-workers.js";
-import { createMemoryStore } from "../../../support/lb/samples.js";
-import { RecordedLog } from "../../../support/recorded-log.js";
-import { tempDir } from "../../../support/temp-dir.js";
+} from "../../../../src/rotation/model/desired-state.ts";
+import type { LiveServer } from "../../../../src/rotation/model/live-state.ts";
+import { toLiveServer } from "../../../../src/rotation/model/loaded-servers.ts";
+import { GenericOldWorkers } from "../../../../src/rotation/old-workers/generic-old-workers.ts";
+import { createMemoryStore } from "../../../support/lb/samples.ts";
+import { RecordedLog } from "../../../support/recorded-log.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 function createServerEntry(node: string, overrides: Partial<DesiredServer> = {}): DesiredServer {
   const usual = {

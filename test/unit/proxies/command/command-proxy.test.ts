@@ -1,14 +1,14 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { createGenericProxyDriver } from "../../../../src/proxies/command/command-proxy.js";
-import type { ProxyDriver } from "../../../../src/proxies/proxy-driver.js";
-import type { GenericProxyConfig } from "../../../../src/rotation/config/config.js";
-import type { DesiredServer, DesiredState } from "../../../../src/rotation/model/desired-state.js";
-import type { StateStore } from "../../../../src/rotation/model/state-store.js";
-import { createMemoryStore, sampleBalancer } from "../../../support/lb/samples.js";
-import { RecordedLog } from "../../../support/recorded-log.js";
-import { tempDir } from "../../../support/temp-dir.js";
+import { createGenericProxyDriver } from "../../../../src/proxies/command/command-proxy.ts";
+import type { ProxyDriver } from "../../../../src/proxies/proxy-driver.ts";
+import type { GenericProxyConfig } from "../../../../src/rotation/config/config.ts";
+import type { DesiredServer, DesiredState } from "../../../../src/rotation/model/desired-state.ts";
+import type { StateStore } from "../../../../src/rotation/model/state-store.ts";
+import { createMemoryStore, sampleBalancer } from "../../../support/lb/samples.ts";
+import { RecordedLog } from "../../../support/recorded-log.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 function createServer(
   node: string,

@@ -13,15 +13,15 @@ import {
 import { join } from "node:path";
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { OperatorError } from "../../../../src/base/errors.js";
-import { ConfigStore } from "../../../../src/proxies/file/config-store.js";
-import type { FileSystemOps } from "../../../../src/rotation/file/disk.js";
+import { OperatorError } from "../../../../src/base/errors.ts";
+import { ConfigStore } from "../../../../src/proxies/file/config-store.ts";
+import type { FileSystemOps } from "../../../../src/rotation/file/disk.ts";
 import {
   type DiskFaultOptions,
   FaultyDisk,
   SimulatedCrash,
-} from "../../../support/lb/faulty-disk.js";
-import { tempDir } from "../../../support/temp-dir.js";
+} from "../../../support/lb/faulty-disk.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 interface Fixture {
   readonly file: string;

@@ -2,9 +2,9 @@ import { appendFileSync, mkdirSync, readFileSync, writeFileSync } from "node:fs"
 import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { ConfigStore } from "../../../../src/proxies/file/config-store.js";
-import { requireFinishedFile } from "../../../../src/proxies/file/external-writes.js";
-import { tempDir } from "../../../support/temp-dir.js";
+import { ConfigStore } from "../../../../src/proxies/file/config-store.ts";
+import { requireFinishedFile } from "../../../../src/proxies/file/external-writes.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 const testOnLinux = test.runIf(process.platform === "linux");
 

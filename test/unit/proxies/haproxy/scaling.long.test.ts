@@ -1,16 +1,16 @@
 // Checks that the work of reading, rendering and planning a config grows linearly with its size. Work
 // is measured as the number of elements that the built-in search methods are asked to scan.
 import { expect, test } from "vitest";
-import { findManagedBlocks, replaceManagedBlocks } from "../../../../src/proxies/blocks/marker.js";
-import { listDeclaredServers } from "../../../../src/proxies/haproxy/config/declared-servers.js";
-import { ParsedHaproxyConfig } from "../../../../src/proxies/haproxy/config/parsed-config.js";
-import type { DesiredState } from "../../../../src/rotation/model/desired-state.js";
+import { findManagedBlocks, replaceManagedBlocks } from "../../../../src/proxies/blocks/marker.ts";
+import { listDeclaredServers } from "../../../../src/proxies/haproxy/config/declared-servers.ts";
+import { ParsedHaproxyConfig } from "../../../../src/proxies/haproxy/config/parsed-config.ts";
+import type { DesiredState } from "../../../../src/rotation/model/desired-state.ts";
 import {
   createDesired,
   dbServer,
   formatBlock,
   openHaproxyDriver,
-} from "../../../support/lb/haproxy-driver.js";
+} from "../../../support/lb/haproxy-driver.ts";
 
 const scanningMethods = [
   [Array.prototype, "every filter find findIndex findLast flatMap includes indexOf map some"],

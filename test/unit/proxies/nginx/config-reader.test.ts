@@ -1,9 +1,9 @@
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { flattenDirectives } from "../../../../src/proxies/nginx/config-parser.js";
-import { NginxConfigReader } from "../../../../src/proxies/nginx/config-reader.js";
-import { tempDir } from "../../../support/temp-dir.js";
+import { flattenDirectives } from "../../../../src/proxies/nginx/config-parser.ts";
+import { NginxConfigReader } from "../../../../src/proxies/nginx/config-reader.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 function createReader(files: Readonly<Record<string, string>>) {
   const directory = tempDir({ "pool.conf": "stale;", ...files });

@@ -2,15 +2,15 @@ import { expect, test } from "vitest";
 import {
   flattenDirectives,
   parseNginxConfig,
-} from "../../../../src/proxies/nginx/config-parser.js";
-import { assembleConfig } from "../../../../src/proxies/nginx/config-reader.js";
-import { parseMasterTitle } from "../../../../src/proxies/nginx/launch-info.js";
+} from "../../../../src/proxies/nginx/config-parser.ts";
+import { assembleConfig } from "../../../../src/proxies/nginx/config-reader.ts";
+import { parseMasterTitle } from "../../../../src/proxies/nginx/launch-info.ts";
 import {
   detectNginxCheckTransport,
   findPoolListeners,
-} from "../../../../src/proxies/nginx/routes.js";
-import { findNeighbours } from "../../../../src/proxies/nginx/upstreams.js";
-import { connectOnlyTransport, plainTcpTransport } from "../../../../src/rotation/health-check.js";
+} from "../../../../src/proxies/nginx/routes.ts";
+import { findNeighbours } from "../../../../src/proxies/nginx/upstreams.ts";
+import { connectOnlyTransport, plainTcpTransport } from "../../../../src/rotation/health-check.ts";
 
 test.for([
   ['a b; # c d;\ne{f \'g;}\' "h\\"#";}', ["a b", "e", 'f g;} h"#']],

@@ -2,8 +2,8 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { waitForConfigGeneration } from "../../../../src/proxies/nginx/reload.js";
-import { decodeLbConfig } from "../../../../src/rotation/config/config-file.js";
+import { waitForConfigGeneration } from "../../../../src/proxies/nginx/reload.ts";
+import { decodeLbConfig } from "../../../../src/rotation/config/config-file.ts";
 
 const [older, newer] = ["0123456789ab", "ba9876543210"];
 

@@ -2,14 +2,14 @@ import { expect, test } from "vitest";
 import {
   computeConfigGeneration,
   NginxManagedBlocks,
-} from "../../../../src/proxies/nginx/managed-blocks.js";
-import { renderUpstreamLines } from "../../../../src/proxies/nginx/pool-lines.js";
+} from "../../../../src/proxies/nginx/managed-blocks.ts";
+import { renderUpstreamLines } from "../../../../src/proxies/nginx/pool-lines.ts";
 import {
   parseServerLines,
   parseUpstreamServers,
-} from "../../../../src/proxies/nginx/server-lines.js";
-import type { DesiredServer } from "../../../../src/rotation/model/desired-state.js";
-import { createMemoryStore, sampleBalancer } from "../../../support/lb/samples.js";
+} from "../../../../src/proxies/nginx/server-lines.ts";
+import type { DesiredServer } from "../../../../src/rotation/model/desired-state.ts";
+import { createMemoryStore, sampleBalancer } from "../../../support/lb/samples.ts";
 
 function server(node: string, overrides: Partial<DesiredServer> = {}): DesiredServer {
   const defaults = {

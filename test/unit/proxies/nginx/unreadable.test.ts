@@ -1,10 +1,10 @@
 import { symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { OperatorError } from "../../../../src/base/errors.js";
-import { validateNginxConfig } from "../../../../src/proxies/nginx/config-validation.js";
-import { findNginxInstallation } from "../../../../src/proxies/nginx/installation.js";
-import { tempDir } from "../../../support/temp-dir.js";
+import { OperatorError } from "../../../../src/base/errors.ts";
+import { validateNginxConfig } from "../../../../src/proxies/nginx/config-validation.ts";
+import { findNginxInstallation } from "../../../../src/proxies/nginx/installation.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 const binary = "true";
 const timeout = 20_000;

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import type { NginxWorker } from "../../../../src/proxies/nginx/processes.js";
-import { WorkerConfigTracker } from "../../../../src/proxies/nginx/worker-config-tracker.js";
-import type { LiveServer } from "../../../../src/rotation/model/live-state.js";
-import type { StateStore } from "../../../../src/rotation/model/state-store.js";
+import type { NginxWorker } from "../../../../src/proxies/nginx/processes.ts";
+import { WorkerConfigTracker } from "../../../../src/proxies/nginx/worker-config-tracker.ts";
+import type { LiveServer } from "../../../../src/rotation/model/live-state.ts";
+import type { StateStore } from "../../../../src/rotation/model/state-store.ts";
 
 function createJsonStore(): StateStore {
   const stored = new Map<string, string>();

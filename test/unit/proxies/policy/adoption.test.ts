@@ -3,14 +3,14 @@ import {
   type AdoptionInput,
   adoptStaticServers,
   formatStaticServers,
-} from "../../../../src/proxies/policy/adoption.js";
+} from "../../../../src/proxies/policy/adoption.ts";
 import {
   adoptionRecordSchema,
   applyInheritedOptions,
   emptyAdoptionRecord,
   mergeInheritedOptions,
-} from "../../../../src/proxies/policy/adoption-record.js";
-import type { DesiredServer, StaticServer } from "../../../../src/rotation/model/desired-state.js";
+} from "../../../../src/proxies/policy/adoption-record.ts";
+import type { DesiredServer, StaticServer } from "../../../../src/rotation/model/desired-state.ts";
 
 /** Parses `web1 ready alive`. The member is at 10.0.0.1 port 80 unless an IP address follows. */
 function server(text: string): DesiredServer {

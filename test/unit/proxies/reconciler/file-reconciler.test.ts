@@ -1,23 +1,23 @@
 import { describe, expect, test, vi } from "vitest";
-import { createBalancerTaskExecutor } from "../../../../src/proxies/file-executor.js";
-import { FileReconciler } from "../../../../src/proxies/reconciler/file-reconciler.js";
-import type { BalancerConfig } from "../../../../src/rotation/config/config.js";
-import { createReloadQueue } from "../../../../src/rotation/executor.js";
-import type { DesiredState } from "../../../../src/rotation/model/desired-state.js";
-import { type Coroutine, startCoroutine } from "../../../../src/rotation/reconciler/coroutine.js";
-import { DrainDeadlines } from "../../../../src/rotation/reconciler/drain-deadlines.js";
+import { createBalancerTaskExecutor } from "../../../../src/proxies/file-executor.ts";
+import { FileReconciler } from "../../../../src/proxies/reconciler/file-reconciler.ts";
+import type { BalancerConfig } from "../../../../src/rotation/config/config.ts";
+import { createReloadQueue } from "../../../../src/rotation/executor.ts";
+import type { DesiredState } from "../../../../src/rotation/model/desired-state.ts";
+import { type Coroutine, startCoroutine } from "../../../../src/rotation/reconciler/coroutine.ts";
+import { DrainDeadlines } from "../../../../src/rotation/reconciler/drain-deadlines.ts";
 import {
   type BalancerContext,
   ReconcileRecorder,
   type ReconcileResult,
-} from "../../../../src/rotation/reconciler/reconcile-run.js";
-import { ReconcilerState } from "../../../../src/rotation/reconciler/reconciler-state.js";
-import { ReloadThrottle } from "../../../../src/rotation/reconciler/reload-throttle.js";
-import { createBalancerCounters } from "../../../../src/rotation/report/status.js";
-import { FakeProxy } from "../../../support/lb/fake-proxy.js";
-import { MemoryFile } from "../../../support/lb/memory-file.js";
-import { sampleBalancer, sampleDesiredState } from "../../../support/lb/samples.js";
-import { VirtualHost } from "../../../support/lb/virtual-host.js";
+} from "../../../../src/rotation/reconciler/reconcile-run.ts";
+import { ReconcilerState } from "../../../../src/rotation/reconciler/reconciler-state.ts";
+import { ReloadThrottle } from "../../../../src/rotation/reconciler/reload-throttle.ts";
+import { createBalancerCounters } from "../../../../src/rotation/report/status.ts";
+import { FakeProxy } from "../../../support/lb/fake-proxy.ts";
+import { MemoryFile } from "../../../support/lb/memory-file.ts";
+import { sampleBalancer, sampleDesiredState } from "../../../support/lb/samples.ts";
+import { VirtualHost } from "../../../support/lb/virtual-host.ts";
 
 const initialConfig = "global one\nserver web web1 10.0.0.1 80 100 ready\n";
 

@@ -1,14 +1,14 @@
 import { describe, expect, test } from "vitest";
-import { OperatorError } from "../../../../src/base/errors.js";
-import { randomIntBelow, SeededRandom } from "../../../../src/base/random.js";
-import { minutes } from "../../../../src/base/units.js";
-import { ConfigRejectedError } from "../../../../src/proxies/proxy-driver.js";
-import type { BalancerConfig } from "../../../../src/rotation/config/config.js";
-import type { DesiredState } from "../../../../src/rotation/model/desired-state.js";
-import { sampleBalancer } from "../../../support/lb/samples.js";
-import { serviceMember, servicesBalancer } from "../../../support/lb/services.js";
-import { VirtualBalancer } from "../../../support/lb/virtual-balancer.js";
-import { seeds } from "../../../support/seeds.js";
+import { OperatorError } from "../../../../src/base/errors.ts";
+import { randomIntBelow, SeededRandom } from "../../../../src/base/random.ts";
+import { minutes } from "../../../../src/base/units.ts";
+import { ConfigRejectedError } from "../../../../src/proxies/proxy-driver.ts";
+import type { BalancerConfig } from "../../../../src/rotation/config/config.ts";
+import type { DesiredState } from "../../../../src/rotation/model/desired-state.ts";
+import { sampleBalancer } from "../../../support/lb/samples.ts";
+import { serviceMember, servicesBalancer } from "../../../support/lb/services.ts";
+import { VirtualBalancer } from "../../../support/lb/virtual-balancer.ts";
+import { seeds } from "../../../support/seeds.ts";
 
 type Stage = "render" | "check" | "reload";
 

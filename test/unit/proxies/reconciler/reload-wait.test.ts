@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { createSyncedBalancer } from "../../../support/lb/virtual-balancer.js";
+import { createSyncedBalancer } from "../../../support/lb/virtual-balancer.ts";
 
 /** Returns a balancer that needs reloads, and whose driver asks them to wait until `release`. */
 async function createWaitingBalancer() {

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import type { Millis } from "../../../../src/base/units.js";
-import { createSyncedBalancer } from "../../../support/lb/virtual-balancer.js";
+import type { Millis } from "../../../../src/base/units.ts";
+import { createSyncedBalancer } from "../../../support/lb/virtual-balancer.ts";
 
 // A version is a hash of the desired state, so reverting a change restores the version that the
 // proxy was last confirmed to serve, although the change may have reached the file or the proxy.

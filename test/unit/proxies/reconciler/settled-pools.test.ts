@@ -1,10 +1,10 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { parseSelector } from "../../../../src/rotation/model/selector.js";
-import { member } from "../../../support/lb/policy.js";
-import { sampleBalancer } from "../../../support/lb/samples.js";
-import { settleTime, VirtualBalancer } from "../../../support/lb/virtual-balancer.js";
-import { sampleSize } from "../../../support/seeds.js";
+import { parseSelector } from "../../../../src/rotation/model/selector.ts";
+import { member } from "../../../support/lb/policy.ts";
+import { sampleBalancer } from "../../../support/lb/samples.ts";
+import { settleTime, VirtualBalancer } from "../../../support/lb/virtual-balancer.ts";
+import { sampleSize } from "../../../support/seeds.ts";
 
 /** With this many further servers, all pools are read every 2 s instead of in every observation. */
 const largePoolSize = 200;

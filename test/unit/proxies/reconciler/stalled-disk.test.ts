@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { VirtualBalancer } from "../../../support/lb/virtual-balancer.js";
+import { VirtualBalancer } from "../../../support/lb/virtual-balancer.ts";
 
 const draining = { tag: ["state", "draining"] } as const;
 

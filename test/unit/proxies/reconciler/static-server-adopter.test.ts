@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
-import { StaticServerAdopter } from "../../../../src/proxies/reconciler/static-server-adopter.js";
-import type { BalancerConfig } from "../../../../src/rotation/config/config.js";
-import type { DesiredState, StaticServer } from "../../../../src/rotation/model/desired-state.js";
-import type { BalancerContext } from "../../../../src/rotation/reconciler/reconcile-run.js";
-import { tcpCheck, webPool } from "../../../support/lb/policy.js";
-import { createMemoryStore, sampleDesiredState } from "../../../support/lb/samples.js";
-import { VirtualBalancer } from "../../../support/lb/virtual-balancer.js";
+import { StaticServerAdopter } from "../../../../src/proxies/reconciler/static-server-adopter.ts";
+import type { BalancerConfig } from "../../../../src/rotation/config/config.ts";
+import type { DesiredState, StaticServer } from "../../../../src/rotation/model/desired-state.ts";
+import type { BalancerContext } from "../../../../src/rotation/reconciler/reconcile-run.ts";
+import { tcpCheck, webPool } from "../../../support/lb/policy.ts";
+import { createMemoryStore, sampleDesiredState } from "../../../support/lb/samples.ts";
+import { VirtualBalancer } from "../../../support/lb/virtual-balancer.ts";
 
 /**
  * A balancer whose proxy also understands `static HOST OPTIONS` lines, and records inherited options

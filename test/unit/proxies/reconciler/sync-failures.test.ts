@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { ConfigRejectedError, RuntimeFallbackError } from "../../../../src/proxies/proxy-driver.js";
-import { createSyncedBalancer, VirtualBalancer } from "../../../support/lb/virtual-balancer.js";
+import { ConfigRejectedError, RuntimeFallbackError } from "../../../../src/proxies/proxy-driver.ts";
+import { createSyncedBalancer, VirtualBalancer } from "../../../support/lb/virtual-balancer.ts";
 
 describe("a sync that cannot finish", () => {
   test("fails once the driver has fallen back to reloads more often than it has pools", async () => {

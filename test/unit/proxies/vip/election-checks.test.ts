@@ -1,11 +1,11 @@
 import { describe, expect, test } from "vitest";
-import type { Millis } from "../../../../src/base/units.js";
+import type { Millis } from "../../../../src/base/units.ts";
 import {
   createStableCluster,
   failAfter,
   suspectAfter,
   type VipCluster,
-} from "../../../support/lb/vip-cluster.js";
+} from "../../../support/lb/vip-cluster.ts";
 
 const never: Millis = Number.POSITIVE_INFINITY;
 

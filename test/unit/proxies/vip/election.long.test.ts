@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { createStableCluster, suspectAfter, VipCluster } from "../../../support/lb/vip-cluster.js";
+import { createStableCluster, suspectAfter, VipCluster } from "../../../support/lb/vip-cluster.ts";
 
 test("the balancer whose name sorts first takes an unclaimed virtual IP and keeps it", async () => {
   const cluster = new VipCluster(3, 2);

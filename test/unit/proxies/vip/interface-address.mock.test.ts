@@ -1,10 +1,10 @@
 import { expect, test, vi } from "vitest";
-import { InterfaceAddressManager } from "../../../../src/proxies/vip/interface-address.js";
-import type { VirtualIpConfig } from "../../../../src/rotation/config/config.js";
-import { RecordedLog } from "../../../support/recorded-log.js";
+import { InterfaceAddressManager } from "../../../../src/proxies/vip/interface-address.ts";
+import type { VirtualIpConfig } from "../../../../src/rotation/config/config.ts";
+import { RecordedLog } from "../../../support/recorded-log.ts";
 
 /** Mocks an `ip` command that succeeds without changing anything. */
-vi.mock("../../../../src/rotation/run-program.js", () => ({
+vi.mock("../../../../src/rotation/run-program.ts", () => ({
   runProgram: async (_argv: string[], { onStdout }: { onStdout?: (chunk: Buffer) => void }) => {
     onStdout?.(Buffer.from("2: nowhere0: <UP> mtu 1500\n    inet 192.0.2.1/24 scope global\n"));
     return { code: 0, output: "" };

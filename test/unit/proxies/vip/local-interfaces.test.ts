@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { parseIpAddrOutput } from "../../../../src/proxies/vip/interface-address.js";
+import { parseIpAddrOutput } from "../../../../src/proxies/vip/interface-address.ts";
 
 test("parses the link state and the IPv4 addresses from the output of ip addr show", () => {
   const output = `1: lo: <LOOPBACK,UP,LOWER_UP> mtu 65536 qdisc noqueue state UNKNOWN group default qlen 1000

@@ -1,13 +1,13 @@
 import { describe, expect, test } from "vitest";
-import { formatRefusal } from "../../../../src/base/cluster/remote-control.js";
-import type { Instant } from "../../../../src/base/units.js";
+import { formatRefusal } from "../../../../src/base/cluster/remote-control.ts";
+import type { Instant } from "../../../../src/base/units.ts";
 import {
   announceDrainDeadline,
   type BalancerDrainAck,
   type BalancerDrainAckDeps,
   type DrainTargetState,
   waitForBalancerDrainAcks,
-} from "../../../../src/rotation/cluster/balancer-acks.js";
+} from "../../../../src/rotation/cluster/balancer-acks.ts";
 
 type State = "out" | "draining" | "serving" | "unknown";
 

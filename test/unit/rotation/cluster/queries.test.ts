@@ -1,17 +1,17 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { getResponseCapacityBytes } from "../../../../src/base/cluster/response-size.js";
-import { OperatorError } from "../../../../src/base/errors.js";
+import { getResponseCapacityBytes } from "../../../../src/base/cluster/response-size.ts";
+import { OperatorError } from "../../../../src/base/errors.ts";
 import {
   handleLbQuery,
   parseDrainResponses,
   parseLbCommand,
   parseStatusResponses,
-} from "../../../../src/rotation/cluster/queries.js";
-import type { LbCommand } from "../../../../src/rotation/host.js";
-import type { BalancerStatus, DrainResponse } from "../../../../src/rotation/report/status.js";
-import { encodeSerfMessage } from "../../../../src/wire/serf-codec.js";
-import { mutatedJson } from "../../../support/arbitraries.js";
+} from "../../../../src/rotation/cluster/queries.ts";
+import type { LbCommand } from "../../../../src/rotation/host.ts";
+import type { BalancerStatus, DrainResponse } from "../../../../src/rotation/report/status.ts";
+import { encodeSerfMessage } from "../../../../src/wire/serf-codec.ts";
+import { mutatedJson } from "../../../support/arbitraries.ts";
 
 const bytes = (text: string): Buffer => Buffer.from(text);
 

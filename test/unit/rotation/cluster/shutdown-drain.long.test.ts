@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { DrainSimulation } from "../../../support/lb/drain-simulation.js";
+import { DrainSimulation } from "../../../support/lb/drain-simulation.ts";
 
 const seeds = [1, 2, 3, 4, 5];
 

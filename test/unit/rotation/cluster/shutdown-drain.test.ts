@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
-import { waitForShutdownDrain } from "../../../../src/rotation/cluster/shutdown-drain.js";
-import type { SimProcess } from "../../../../src/sim/engine/sim-process.js";
-import { DrainSimulation } from "../../../support/lb/drain-simulation.js";
-import { sampleSize } from "../../../support/seeds.js";
+import { waitForShutdownDrain } from "../../../../src/rotation/cluster/shutdown-drain.ts";
+import type { SimProcess } from "../../../../src/sim/engine/sim-process.ts";
+import { DrainSimulation } from "../../../support/lb/drain-simulation.ts";
+import { sampleSize } from "../../../support/seeds.ts";
 
 const listSeeds = (count: number): number[] =>
   Array.from({ length: count }, (_, index) => index + 1);

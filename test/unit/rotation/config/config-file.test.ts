@@ -2,16 +2,16 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as fc from "fast-check";
 import { afterAll, describe, expect, test } from "vitest";
-import { OperatorError } from "../../../../src/base/errors.js";
-import type { LbConfig } from "../../../../src/rotation/config/config.js";
+import { OperatorError } from "../../../../src/base/errors.ts";
+import type { LbConfig } from "../../../../src/rotation/config/config.ts";
 import {
   decodeLbConfig,
   detectProxyKindFromContent,
   readLbConfig,
-} from "../../../../src/rotation/config/config-file.js";
-import { parseSelector } from "../../../../src/rotation/model/selector.js";
-import { mutatedJson } from "../../../support/arbitraries.js";
-import { createTempDir, removeTempDir } from "../../../support/harness/temp-dir.js";
+} from "../../../../src/rotation/config/config-file.ts";
+import { parseSelector } from "../../../../src/rotation/model/selector.ts";
+import { mutatedJson } from "../../../support/arbitraries.ts";
+import { createTempDir, removeTempDir } from "../../../support/harness/temp-dir.ts";
 
 const directory = createTempDir("lb-config");
 afterAll(() => removeTempDir(directory));

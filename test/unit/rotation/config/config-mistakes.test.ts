@@ -1,9 +1,9 @@
 import { readFileSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { findProxyFileProblem } from "../../../../src/proxies/proxy-file-problem.js";
-import { decodeLbConfig } from "../../../../src/rotation/config/config-file.js";
-import { tempDir } from "../../../support/temp-dir.js";
+import { findProxyFileProblem } from "../../../../src/proxies/proxy-file-problem.ts";
+import { decodeLbConfig } from "../../../../src/rotation/config/config-file.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 const markers = "# gossipd begin web\n# gossipd end web\n";
 

@@ -1,11 +1,11 @@
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { formatMarkers } from "../../../../src/proxies/blocks/marker.js";
-import { findProxyFileProblem } from "../../../../src/proxies/proxy-file-problem.js";
-import { decodeLbConfig } from "../../../../src/rotation/config/config-file.js";
-import { findPoolConfig } from "../../../../src/rotation/config/service-pools.js";
-import { servicesBalancer } from "../../../support/lb/services.js";
-import { tempDir } from "../../../support/temp-dir.js";
+import { formatMarkers } from "../../../../src/proxies/blocks/marker.ts";
+import { findProxyFileProblem } from "../../../../src/proxies/proxy-file-problem.ts";
+import { decodeLbConfig } from "../../../../src/rotation/config/config-file.ts";
+import { findPoolConfig } from "../../../../src/rotation/config/service-pools.ts";
+import { servicesBalancer } from "../../../support/lb/services.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 test("applies the defaults and gives each service's pool the shared settings", () => {
   const config = servicesBalancer({ port: 8080, probe: { type: "tcp" } });

@@ -3,10 +3,10 @@ import { once } from "node:events";
 import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import type { OperatorError } from "../../../../src/base/errors.js";
-import { StateDir } from "../../../../src/rotation/file/state-dir.js";
-import { RecordedLog } from "../../../support/recorded-log.js";
-import { tempDir } from "../../../support/temp-dir.js";
+import type { OperatorError } from "../../../../src/base/errors.ts";
+import { StateDir } from "../../../../src/rotation/file/state-dir.ts";
+import { RecordedLog } from "../../../support/recorded-log.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 async function open(path: string, log = new RecordedLog()): Promise<StateDir> {
   const dir = await StateDir.open(path, log);

@@ -1,12 +1,12 @@
 import { expect, onTestFinished, test, vi } from "vitest";
-import type { PoolController } from "../../../../src/base/cluster/pool-handlers.js";
-import { randomIntBelow, SeededRandom } from "../../../../src/base/random.js";
-import { addHandlerPool } from "../../../../src/rotation/config/handler-pool-config.js";
-import { HandlerPoolProxy } from "../../../../src/rotation/handler-pool/handler-pool-proxy.js";
-import { GenericOldWorkers } from "../../../../src/rotation/old-workers/generic-old-workers.js";
-import { createMemoryStore } from "../../../support/lb/samples.js";
-import { RecordedLog } from "../../../support/recorded-log.js";
-import { seeds } from "../../../support/seeds.js";
+import type { PoolController } from "../../../../src/base/cluster/pool-handlers.ts";
+import { randomIntBelow, SeededRandom } from "../../../../src/base/random.ts";
+import { addHandlerPool } from "../../../../src/rotation/config/handler-pool-config.ts";
+import { HandlerPoolProxy } from "../../../../src/rotation/handler-pool/handler-pool-proxy.ts";
+import { GenericOldWorkers } from "../../../../src/rotation/old-workers/generic-old-workers.ts";
+import { createMemoryStore } from "../../../support/lb/samples.ts";
+import { RecordedLog } from "../../../support/recorded-log.ts";
+import { seeds } from "../../../support/seeds.ts";
 
 /** Lets a leave script remove the only server and exit with work left in the background. */
 function removeInBackground() {

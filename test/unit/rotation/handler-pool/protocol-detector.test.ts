@@ -2,8 +2,8 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { type AddressInfo, createServer as createTcpServer, type Socket } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { ProtocolDetector } from "../../../../src/rotation/handler-pool/protocol-detector.js";
-import { freshIp } from "../../../support/harness/loopback.js";
+import { ProtocolDetector } from "../../../../src/rotation/handler-pool/protocol-detector.ts";
+import { freshIp } from "../../../support/harness/loopback.ts";
 
 test("requires HTTP only from a server that has responded to it before", async () => {
   let speaksHttp = true;

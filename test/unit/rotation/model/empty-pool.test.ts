@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { explainEmptyPool } from "../../../../src/rotation/model/empty-pool.js";
-import type { LbMember } from "../../../../src/rotation/model/membership-view.js";
-import { parseSelector } from "../../../../src/rotation/model/selector.js";
-import { createView, member, webMembers } from "../../../support/lb/policy.js";
+import { explainEmptyPool } from "../../../../src/rotation/model/empty-pool.ts";
+import type { LbMember } from "../../../../src/rotation/model/membership-view.ts";
+import { parseSelector } from "../../../../src/rotation/model/selector.ts";
+import { createView, member, webMembers } from "../../../support/lb/policy.ts";
 
 function explain(selector: string, members: readonly LbMember[], includeSelf = true) {
   return explainEmptyPool({ select: parseSelector(selector), includeSelf }, createView(members));

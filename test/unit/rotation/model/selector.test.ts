@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { matchesSelector, parseSelector } from "../../../../src/rotation/model/selector.js";
+import { matchesSelector, parseSelector } from "../../../../src/rotation/model/selector.ts";
 
 const web = { role: "web", zone: "b", app: "" };
 

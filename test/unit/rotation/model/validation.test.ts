@@ -8,8 +8,8 @@ import {
   validatePort,
   validateTagValue,
   validateWeight,
-} from "../../../../src/rotation/model/validation.js";
-import { anyCharacter } from "../../../support/arbitraries.js";
+} from "../../../../src/rotation/model/validation.ts";
+import { anyCharacter } from "../../../support/arbitraries.ts";
 
 describe("validateNodeName", () => {
   test.for(["web1", "web-1.example.com", "_a", "10.0.0.1:80", "a".repeat(128)])(

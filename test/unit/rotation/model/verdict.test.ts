@@ -1,16 +1,16 @@
 import { describe, expect, test } from "vitest";
-import { seconds } from "../../../../src/base/units.js";
-import type { PoolConfig } from "../../../../src/rotation/config/config.js";
-import type { LiveServer } from "../../../../src/rotation/model/live-state.js";
+import { seconds } from "../../../../src/base/units.ts";
+import type { PoolConfig } from "../../../../src/rotation/config/config.ts";
+import type { LiveServer } from "../../../../src/rotation/model/live-state.ts";
 import {
   formatVerdict,
   judgeServer,
   type ServerFacts,
-} from "../../../../src/rotation/model/verdict.js";
-import { BalancerCommands } from "../../../support/lb/balancer-commands.js";
-import { sampleBalancer } from "../../../support/lb/samples.js";
-import { serviceMember, servicesBalancer } from "../../../support/lb/services.js";
-import { createSyncedBalancer, VirtualBalancer } from "../../../support/lb/virtual-balancer.js";
+} from "../../../../src/rotation/model/verdict.ts";
+import { BalancerCommands } from "../../../support/lb/balancer-commands.ts";
+import { sampleBalancer } from "../../../support/lb/samples.ts";
+import { serviceMember, servicesBalancer } from "../../../support/lb/services.ts";
+import { createSyncedBalancer, VirtualBalancer } from "../../../support/lb/virtual-balancer.ts";
 
 describe("judgeServer", () => {
   const server = { node: "web1", ip: "10.0.0.1", port: 80, weight: 100 };

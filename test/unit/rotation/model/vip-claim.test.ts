@@ -1,11 +1,11 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { decodeLbConfig } from "../../../../src/rotation/config/config-file.js";
+import { decodeLbConfig } from "../../../../src/rotation/config/config-file.ts";
 import {
   formatVipClaim,
   getNextElectionTerm,
   parseVipClaim,
-} from "../../../../src/rotation/model/vip-claim.js";
+} from "../../../../src/rotation/model/vip-claim.ts";
 
 test("parses a formatted virtual IP claim back into the same claim", () => {
   const claim = { address: "192.0.2.10", state: "yields", term: 7 } as const;

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import type { DesiredServer } from "../../../../src/rotation/model/desired-state.js";
-import { scalePoolWeights, type WeightContext } from "../../../../src/rotation/model/weights.js";
+import type { DesiredServer } from "../../../../src/rotation/model/desired-state.ts";
+import { scalePoolWeights, type WeightContext } from "../../../../src/rotation/model/weights.ts";
 
 /** A weight tag, the options that a member inherited, or null for a member that has neither. */
 type MemberSpec = number | string | null;

@@ -1,10 +1,10 @@
 import { expect, test, vi } from "vitest";
-import { openConnectedProcesses } from "../../../../src/rotation/old-workers/connected-processes.js";
-import { describeSocketHolder } from "../../../../src/system/network/socket-holder.js";
-import { listNamespaceConnections } from "../../../../src/system/network/tcp-connections.js";
+import { openConnectedProcesses } from "../../../../src/rotation/old-workers/connected-processes.ts";
+import { describeSocketHolder } from "../../../../src/system/network/socket-holder.ts";
+import { listNamespaceConnections } from "../../../../src/system/network/tcp-connections.ts";
 
-vi.mock("../../../../src/system/network/socket-holder.js");
-vi.mock("../../../../src/system/network/tcp-connections.js", { spy: true });
+vi.mock("../../../../src/system/network/socket-holder.ts");
+vi.mock("../../../../src/system/network/tcp-connections.ts", { spy: true });
 
 test("looks up the program behind each connection only once", async () => {
   const server = { ip: "203.0.113.77", port: 8_080 };

@@ -1,16 +1,16 @@
 import { describe, expect, test, vi } from "vitest";
-import { OperatorError } from "../../../../src/base/errors.js";
-import type { DesiredState } from "../../../../src/rotation/model/desired-state.js";
-import type { LiveServer } from "../../../../src/rotation/model/live-state.js";
-import { endDrain, type WorkerActivity } from "../../../../src/rotation/old-workers/old-worker.js";
-import { OldWorkerTracker } from "../../../../src/rotation/old-workers/old-worker-tracker.js";
-import { parseTcpTraffic } from "../../../../src/rotation/old-workers/socket-control.js";
+import { OperatorError } from "../../../../src/base/errors.ts";
+import type { DesiredState } from "../../../../src/rotation/model/desired-state.ts";
+import type { LiveServer } from "../../../../src/rotation/model/live-state.ts";
+import { endDrain, type WorkerActivity } from "../../../../src/rotation/old-workers/old-worker.ts";
+import { OldWorkerTracker } from "../../../../src/rotation/old-workers/old-worker-tracker.ts";
+import { parseTcpTraffic } from "../../../../src/rotation/old-workers/socket-control.ts";
 import {
   type ClientRules,
   deriveActivity,
   isIdleClient,
-} from "../../../../src/rotation/old-workers/socket-workers.js";
-import type { TcpConnection } from "../../../../src/system/network/tcp-connections.js";
+} from "../../../../src/rotation/old-workers/socket-workers.ts";
+import type { TcpConnection } from "../../../../src/system/network/tcp-connections.ts";
 
 function createServer(number: number, pool = "web"): LiveServer {
   const address = { ip: `10.0.0.${number}`, port: 80, name: `s${number}`, node: `web${number}` };

@@ -1,8 +1,8 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { ProcessTable } from "../../../../src/rotation/old-workers/process-table.js";
-import { listPids, readProcessEntrySync } from "../../../../src/system/processes/processes.js";
+import { ProcessTable } from "../../../../src/rotation/old-workers/process-table.ts";
+import { listPids, readProcessEntrySync } from "../../../../src/system/processes/processes.ts";
 
 /** Starts a shell that turns into `sleep` on request. */
 function startShell() {

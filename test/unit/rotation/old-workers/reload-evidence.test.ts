@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { findReloadEvidence } from "../../../../src/rotation/old-workers/reload-evidence.js";
+import { findReloadEvidence } from "../../../../src/rotation/old-workers/reload-evidence.ts";
 
 // Each process is `PID PPID NAME FLAG...`. Those with a PID of 100 or more are new.
 test.for<[string, string[], string | number[]]>([

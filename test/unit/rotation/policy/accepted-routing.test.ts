@@ -1,12 +1,12 @@
 import { describe, expect, test } from "vitest";
-import { maxPools } from "../../../../src/rotation/config/config-keys.js";
-import type { DesiredService } from "../../../../src/rotation/model/desired-state.js";
+import { maxPools } from "../../../../src/rotation/config/config-keys.ts";
+import type { DesiredService } from "../../../../src/rotation/model/desired-state.ts";
 import {
   inferRouting,
   parseRouting,
   serializeRouting,
-} from "../../../../src/rotation/policy/state-changes.js";
-import { sampleDesiredState } from "../../../support/lb/samples.js";
+} from "../../../../src/rotation/policy/state-changes.ts";
+import { sampleDesiredState } from "../../../support/lb/samples.ts";
 
 const desired = sampleDesiredState({ web1: "ready", web2: "drain", web3: "out" });
 

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import type { LbMember } from "../../../../src/rotation/model/membership-view.js";
-import { AddressOwnerTracker } from "../../../../src/rotation/policy/address-owner-tracker.js";
-import { createView, member } from "../../../support/lb/policy.js";
+import type { LbMember } from "../../../../src/rotation/model/membership-view.ts";
+import { AddressOwnerTracker } from "../../../../src/rotation/policy/address-owner-tracker.ts";
+import { createView, member } from "../../../support/lb/policy.ts";
 
 /** Returns a member at the shared gossip address. */
 const at = (name: string, status: LbMember["status"] = "alive"): LbMember =>

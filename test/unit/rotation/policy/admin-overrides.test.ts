@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { AdminOverrides } from "../../../../src/rotation/policy/admin-overrides.js";
+import { AdminOverrides } from "../../../../src/rotation/policy/admin-overrides.ts";
 
 test.for([
   { remaining: 599_991.3, shown: "10m0s" },

@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
-import type { PoolConfig } from "../../../../src/rotation/config/config.js";
-import type { MemberRejection } from "../../../../src/rotation/model/desired-state.js";
-import type { LbMember } from "../../../../src/rotation/model/membership-view.js";
-import { indexMembersByName, PoolCandidates } from "../../../../src/rotation/policy/candidates.js";
-import { createView, member, webMembers, webPool } from "../../../support/lb/policy.js";
-import type { LbMemberOverrides } from "../../../support/members.js";
+import type { PoolConfig } from "../../../../src/rotation/config/config.ts";
+import type { MemberRejection } from "../../../../src/rotation/model/desired-state.ts";
+import type { LbMember } from "../../../../src/rotation/model/membership-view.ts";
+import { indexMembersByName, PoolCandidates } from "../../../../src/rotation/policy/candidates.ts";
+import { createView, member, webMembers, webPool } from "../../../support/lb/policy.ts";
+import type { LbMemberOverrides } from "../../../support/members.ts";
 
 function candidates(members: readonly LbMember[], pool: Partial<PoolConfig> = {}): PoolCandidates {
   return new PoolCandidates({ ...webPool, ...pool }, indexMembersByName(createView(members)));

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { addHandlerPool } from "../../../../src/rotation/config/handler-pool-config.js";
+import { addHandlerPool } from "../../../../src/rotation/config/handler-pool-config.ts";
 import {
   edgeConfig,
   member,
@@ -8,7 +8,7 @@ import {
   serverStates,
   tcpCheck,
   webPool,
-} from "../../../support/lb/policy.js";
+} from "../../../support/lb/policy.ts";
 
 const slow = { state: "starting", degraded: "slow" };
 const conditions = {

@@ -1,9 +1,9 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import type { BalancerConfig, PoolConfig } from "../../../../src/rotation/config/config.js";
-import type { LbMember } from "../../../../src/rotation/model/membership-view.js";
-import type { PolicyDecision } from "../../../../src/rotation/policy/decision.js";
-import { BalancerPolicy } from "../../../../src/rotation/policy/policy.js";
+import type { BalancerConfig, PoolConfig } from "../../../../src/rotation/config/config.ts";
+import type { LbMember } from "../../../../src/rotation/model/membership-view.ts";
+import type { PolicyDecision } from "../../../../src/rotation/policy/decision.ts";
+import { BalancerPolicy } from "../../../../src/rotation/policy/policy.ts";
 import {
   edgeConfig,
   formatHolds,
@@ -14,8 +14,8 @@ import {
   serverStates,
   settleConfig,
   tcpCheck,
-} from "../../../support/lb/policy.js";
-import type { LbMemberOverrides } from "../../../support/members.js";
+} from "../../../support/lb/policy.ts";
+import type { LbMemberOverrides } from "../../../support/members.ts";
 
 function withPrimary(changes: Partial<PoolConfig> = {}): BalancerConfig {
   return { ...edgeConfig, pools: [{ ...primaryPool, ...changes }] };

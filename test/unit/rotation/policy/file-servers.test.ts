@@ -1,17 +1,17 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { openProxyDriver } from "../../../../src/proxies/file-balancer.js";
-import { decodeLbConfig } from "../../../../src/rotation/config/config-file.js";
-import { createFailedObservation } from "../../../../src/rotation/model/live-state.js";
-import type { LbMember } from "../../../../src/rotation/model/membership-view.js";
-import { BalancerPolicy } from "../../../../src/rotation/policy/policy.js";
-import { formatBlock } from "../../../support/lb/haproxy-driver.js";
-import { member } from "../../../support/lb/policy.js";
-import { createMemoryStore } from "../../../support/lb/samples.js";
-import { createSyncedBalancer } from "../../../support/lb/virtual-balancer.js";
-import { RecordedLog } from "../../../support/recorded-log.js";
-import { tempDir } from "../../../support/temp-dir.js";
+import { openProxyDriver } from "../../../../src/proxies/file-balancer.ts";
+import { decodeLbConfig } from "../../../../src/rotation/config/config-file.ts";
+import { createFailedObservation } from "../../../../src/rotation/model/live-state.ts";
+import type { LbMember } from "../../../../src/rotation/model/membership-view.ts";
+import { BalancerPolicy } from "../../../../src/rotation/policy/policy.ts";
+import { formatBlock } from "../../../support/lb/haproxy-driver.ts";
+import { member } from "../../../support/lb/policy.ts";
+import { createMemoryStore } from "../../../support/lb/samples.ts";
+import { createSyncedBalancer } from "../../../support/lb/virtual-balancer.ts";
+import { RecordedLog } from "../../../support/recorded-log.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 const pool = { name: "web", members: "role=web", port: 80, probe: false };
 const block = formatBlock("web");

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { FlapDamping } from "../../../../src/rotation/policy/flap-damping.js";
+import { FlapDamping } from "../../../../src/rotation/policy/flap-damping.ts";
 
 function flap(times: readonly number[]): FlapDamping {
   const damping = new FlapDamping({ halfLife: 1_000, suppress: 2, reuse: 0.5, ceiling: 4 });

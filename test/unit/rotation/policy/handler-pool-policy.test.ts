@@ -1,19 +1,19 @@
 import { describe, expect, test } from "vitest";
-import type { BalancerConfig } from "../../../../src/rotation/config/config.js";
-import { addHandlerPool } from "../../../../src/rotation/config/handler-pool-config.js";
+import type { BalancerConfig } from "../../../../src/rotation/config/config.ts";
+import { addHandlerPool } from "../../../../src/rotation/config/handler-pool-config.ts";
 import type {
   HealthCheckResult,
   HealthCheckTarget,
-} from "../../../../src/rotation/policy/decision.js";
-import { BalancerPolicy } from "../../../../src/rotation/policy/policy.js";
-import { selectWatchedMembers } from "../../../../src/rotation/watched-members.js";
+} from "../../../../src/rotation/policy/decision.ts";
+import { BalancerPolicy } from "../../../../src/rotation/policy/policy.ts";
+import { selectWatchedMembers } from "../../../../src/rotation/watched-members.ts";
 import {
   createView,
   member,
   PolicyHarness,
   readyNodes,
   webMembers,
-} from "../../../support/lb/policy.js";
+} from "../../../support/lb/policy.ts";
 
 const config = addHandlerPool(undefined, "role=web", "");
 const members = [member("web1", { gossipPort: 7946 }), member("web2", { tags: { port: "80" } })];

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { InitialCheck } from "../../../../src/rotation/policy/initial-check.js";
-import { createPoolContext, makeEndpoint } from "../../../support/lb/pool-context.js";
+import { InitialCheck } from "../../../../src/rotation/policy/initial-check.ts";
+import { createPoolContext, makeEndpoint } from "../../../support/lb/pool-context.ts";
 
 const endpoint = makeEndpoint("web1");
 

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { PanicThreshold } from "../../../../src/rotation/policy/panic-threshold.js";
-import { edgeConfig, member, PolicyHarness, readyNodes } from "../../../support/lb/policy.js";
+import { PanicThreshold } from "../../../../src/rotation/policy/panic-threshold.ts";
+import { edgeConfig, member, PolicyHarness, readyNodes } from "../../../support/lb/policy.ts";
 
 const guard = { ...edgeConfig.guard, window: 1_000 };
 

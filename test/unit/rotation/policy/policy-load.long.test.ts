@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
-import type { BalancerConfig } from "../../../../src/rotation/config/config.js";
-import type { LbMember } from "../../../../src/rotation/model/membership-view.js";
-import { parseSelector } from "../../../../src/rotation/model/selector.js";
+import type { BalancerConfig } from "../../../../src/rotation/config/config.ts";
+import type { LbMember } from "../../../../src/rotation/model/membership-view.ts";
+import { parseSelector } from "../../../../src/rotation/model/selector.ts";
 import {
   edgeConfig,
   member,
@@ -11,7 +11,7 @@ import {
   tcpCheck,
   webMembers,
   webPool,
-} from "../../../support/lb/policy.js";
+} from "../../../support/lb/policy.ts";
 
 /** A member that counts reads of its properties. */
 class CountedMember implements LbMember {

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
-import type { BalancerConfig, PoolConfig } from "../../../../src/rotation/config/config.js";
-import type { LbMember } from "../../../../src/rotation/model/membership-view.js";
-import { BalancerPolicy } from "../../../../src/rotation/policy/policy.js";
+import type { BalancerConfig, PoolConfig } from "../../../../src/rotation/config/config.ts";
+import type { LbMember } from "../../../../src/rotation/model/membership-view.ts";
+import { BalancerPolicy } from "../../../../src/rotation/policy/policy.ts";
 import {
   createView,
   edgeConfig,
@@ -15,8 +15,8 @@ import {
   tcpCheck,
   webMembers,
   webPool,
-} from "../../../support/lb/policy.js";
-import type { LbMemberOverrides } from "../../../support/members.js";
+} from "../../../support/lb/policy.ts";
+import type { LbMemberOverrides } from "../../../support/members.ts";
 
 /** Returns `members` with the named members replaced according to `changes`. */
 function withChanges(

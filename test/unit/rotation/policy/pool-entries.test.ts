@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { member, PolicyHarness, serverStates } from "../../../support/lb/policy.js";
+import { member, PolicyHarness, serverStates } from "../../../support/lb/policy.ts";
 
 const web1 = member("web1");
 const failed = member("web2", { status: "failed" });

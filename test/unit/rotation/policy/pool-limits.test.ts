@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
-import type { BalancerConfig, PoolConfig } from "../../../../src/rotation/config/config.js";
-import type { LbMember } from "../../../../src/rotation/model/membership-view.js";
-import { indexMembersByName, PoolCandidates } from "../../../../src/rotation/policy/candidates.js";
-import { BalancerPolicy } from "../../../../src/rotation/policy/policy.js";
-import { computeMaxSuspendedServers } from "../../../../src/rotation/policy/suspended-servers.js";
+import type { BalancerConfig, PoolConfig } from "../../../../src/rotation/config/config.ts";
+import type { LbMember } from "../../../../src/rotation/model/membership-view.ts";
+import { indexMembersByName, PoolCandidates } from "../../../../src/rotation/policy/candidates.ts";
+import { BalancerPolicy } from "../../../../src/rotation/policy/policy.ts";
+import { computeMaxSuspendedServers } from "../../../../src/rotation/policy/suspended-servers.ts";
 import {
   createView,
   edgeConfig,
@@ -18,7 +18,7 @@ import {
   tcpCheck,
   webMembers,
   webPool,
-} from "../../../support/lb/policy.js";
+} from "../../../support/lb/policy.ts";
 
 const withPool = (changes: Partial<PoolConfig>): BalancerConfig => ({
   ...edgeConfig,

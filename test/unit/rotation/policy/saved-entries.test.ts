@@ -1,17 +1,17 @@
 import { expect, test } from "vitest";
-import { InitialCheck } from "../../../../src/rotation/policy/initial-check.js";
+import { InitialCheck } from "../../../../src/rotation/policy/initial-check.ts";
 import {
   PoolEntry,
   parsePoolEntry,
   serializePoolEntry,
-} from "../../../../src/rotation/policy/pool-entries.js";
+} from "../../../../src/rotation/policy/pool-entries.ts";
 import {
   parseSavedList,
   savedDuration,
   savedEndpoint,
   serializeEndpoint,
-} from "../../../../src/rotation/policy/saved-state.js";
-import type { ServerFailure, ServerState } from "../../../../src/rotation/policy/server-state.js";
+} from "../../../../src/rotation/policy/saved-state.ts";
+import type { ServerFailure, ServerState } from "../../../../src/rotation/policy/server-state.ts";
 import {
   edgeConfig,
   member,
@@ -19,8 +19,8 @@ import {
   tcpCheck,
   webMembers,
   webPool,
-} from "../../../support/lb/policy.js";
-import { makeEndpoint } from "../../../support/lb/pool-context.js";
+} from "../../../support/lb/policy.ts";
+import { makeEndpoint } from "../../../support/lb/pool-context.ts";
 
 const pool = { ...webPool, probe: tcpCheck };
 const endpoint = makeEndpoint("web1");

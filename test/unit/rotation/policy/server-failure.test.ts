@@ -1,19 +1,19 @@
 import { expect, test } from "vitest";
-import { InitialCheck } from "../../../../src/rotation/policy/initial-check.js";
-import { type DownPoolEntry, PoolEntry } from "../../../../src/rotation/policy/pool-entries.js";
+import { InitialCheck } from "../../../../src/rotation/policy/initial-check.ts";
+import { type DownPoolEntry, PoolEntry } from "../../../../src/rotation/policy/pool-entries.ts";
 import {
   crossCheckFailureWithHealthChecks,
   getDrainDeadline,
   isPossibleFalseFailure,
   updateFailure,
-} from "../../../../src/rotation/policy/server-failure.js";
+} from "../../../../src/rotation/policy/server-failure.ts";
 import {
   createServerFailure,
   type DownState,
   type OutState,
   type ServerFailure,
-} from "../../../../src/rotation/policy/server-state.js";
-import { createPoolContext, makeEndpoint } from "../../../support/lb/pool-context.js";
+} from "../../../../src/rotation/policy/server-state.ts";
+import { createPoolContext, makeEndpoint } from "../../../support/lb/pool-context.ts";
 
 /** Creates a server that failed, and was released if its state says so, at time 1,000. */
 function makeEntry(name: DownState["name"], changes: Partial<ServerFailure> = {}): DownPoolEntry {

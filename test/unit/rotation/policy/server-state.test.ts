@@ -5,7 +5,7 @@ import {
   getNextServerState,
   type ServerState,
   serverTransitions,
-} from "../../../../src/rotation/policy/server-state.js";
+} from "../../../../src/rotation/policy/server-state.ts";
 
 const arrowPattern = /^ *(\w+) --> (\w+): (\w+)$/gm;
 

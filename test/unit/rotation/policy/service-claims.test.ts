@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
-import type { LbMember } from "../../../../src/rotation/model/membership-view.js";
-import { indexMembersByName } from "../../../../src/rotation/policy/candidates.js";
-import { maxTaggedHosts, resolveServices } from "../../../../src/rotation/policy/service-claims.js";
-import { createView } from "../../../support/lb/policy.js";
-import { listRoutes, serviceMember, servicesBalancer } from "../../../support/lb/services.js";
+import type { LbMember } from "../../../../src/rotation/model/membership-view.ts";
+import { indexMembersByName } from "../../../../src/rotation/policy/candidates.ts";
+import { maxTaggedHosts, resolveServices } from "../../../../src/rotation/policy/service-claims.ts";
+import { createView } from "../../../support/lb/policy.ts";
+import { listRoutes, serviceMember, servicesBalancer } from "../../../support/lb/services.ts";
 
 type Routes = Record<string, readonly string[]>;
 

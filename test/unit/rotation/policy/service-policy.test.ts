@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import type { LbMember } from "../../../../src/rotation/model/membership-view.js";
-import type { PolicyDecision } from "../../../../src/rotation/policy/decision.js";
-import { BalancerPolicy } from "../../../../src/rotation/policy/policy.js";
-import { selectWatchedMembers } from "../../../../src/rotation/watched-members.js";
+import type { LbMember } from "../../../../src/rotation/model/membership-view.ts";
+import type { PolicyDecision } from "../../../../src/rotation/policy/decision.ts";
+import { BalancerPolicy } from "../../../../src/rotation/policy/policy.ts";
+import { selectWatchedMembers } from "../../../../src/rotation/watched-members.ts";
 import {
   edgeConfig,
   formatHolds,
@@ -11,8 +11,8 @@ import {
   readyNodes,
   serverStates,
   settleConfig,
-} from "../../../support/lb/policy.js";
-import { listRoutes, serviceMember, servicesBalancer } from "../../../support/lb/services.js";
+} from "../../../support/lb/policy.ts";
+import { listRoutes, serviceMember, servicesBalancer } from "../../../support/lb/services.ts";
 
 const window = 600_000;
 const www = "www.apps.test";

@@ -8,7 +8,7 @@ import {
   tcpCheck,
   webMembers,
   webPool,
-} from "../../../support/lb/policy.js";
+} from "../../../support/lb/policy.ts";
 
 /** Returns a checked pool whose servers have all passed their first health check. */
 function startPool(size: number, pool = {}) {

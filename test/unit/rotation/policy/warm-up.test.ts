@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { WarmUpGate } from "../../../../src/rotation/policy/warm-up.js";
-import { createView, member, settleConfig } from "../../../support/lb/policy.js";
+import { WarmUpGate } from "../../../../src/rotation/policy/warm-up.ts";
+import { createView, member, settleConfig } from "../../../support/lb/policy.ts";
 
 const view = (joined: boolean, ...names: string[]) =>
   createView(

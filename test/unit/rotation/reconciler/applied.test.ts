@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { createSyncedBalancer, VirtualBalancer } from "../../../support/lb/virtual-balancer.js";
+import { createSyncedBalancer, VirtualBalancer } from "../../../support/lb/virtual-balancer.ts";
 
 /** Virtual time to allow for an immediate change. View updates are coalesced for 5 ms. */
 const immediateDelay = 10;

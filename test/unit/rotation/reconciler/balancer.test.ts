@@ -1,13 +1,13 @@
 import { describe, expect, test } from "vitest";
-import { OperatorError } from "../../../../src/base/errors.js";
-import type { LbMember } from "../../../../src/rotation/model/membership-view.js";
-import type { BalancerStatus } from "../../../../src/rotation/report/status.js";
-import { createView, webMembers } from "../../../support/lb/policy.js";
+import { OperatorError } from "../../../../src/base/errors.ts";
+import type { LbMember } from "../../../../src/rotation/model/membership-view.ts";
+import type { BalancerStatus } from "../../../../src/rotation/report/status.ts";
+import { createView, webMembers } from "../../../support/lb/policy.ts";
 import {
   createSyncedBalancer,
   settleTime,
   VirtualBalancer,
-} from "../../../support/lb/virtual-balancer.js";
+} from "../../../support/lb/virtual-balancer.ts";
 
 /** Virtual time to allow for an immediate change. View updates are coalesced for 5 ms. */
 const immediateDelay = 10;

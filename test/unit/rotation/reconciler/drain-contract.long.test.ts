@@ -1,13 +1,13 @@
 import { describe, expect, test } from "vitest";
-import { OperatorError } from "../../../../src/base/errors.js";
-import { type Millis, seconds } from "../../../../src/base/units.js";
-import { ConfigRejectedError, RuntimeFallbackError } from "../../../../src/proxies/proxy-driver.js";
-import type { PoolConfig } from "../../../../src/rotation/config/config.js";
-import { sampleBalancer } from "../../../support/lb/samples.js";
+import { OperatorError } from "../../../../src/base/errors.ts";
+import { type Millis, seconds } from "../../../../src/base/units.ts";
+import { ConfigRejectedError, RuntimeFallbackError } from "../../../../src/proxies/proxy-driver.ts";
+import type { PoolConfig } from "../../../../src/rotation/config/config.ts";
+import { sampleBalancer } from "../../../support/lb/samples.ts";
 import {
   createSyncedBalancer,
   type VirtualBalancer,
-} from "../../../support/lb/virtual-balancer.js";
+} from "../../../support/lb/virtual-balancer.ts";
 
 const draining = { tag: ["state", "draining"] } as const;
 const ready = { tag: ["state", "ready"] } as const;

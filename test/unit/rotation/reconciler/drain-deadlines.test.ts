@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { DrainDeadlines } from "../../../../src/rotation/reconciler/drain-deadlines.js";
-import { createSyncedBalancer } from "../../../support/lb/virtual-balancer.js";
+import { DrainDeadlines } from "../../../../src/rotation/reconciler/drain-deadlines.ts";
+import { createSyncedBalancer } from "../../../support/lb/virtual-balancer.ts";
 
 test.for([
   { keepsRequests: false, drainLimit: undefined, hasOnlyClients: false, closeAt: 6_000 },

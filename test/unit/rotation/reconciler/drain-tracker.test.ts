@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
-import type { Coroutine } from "../../../../src/rotation/reconciler/coroutine.js";
-import { DrainTracker } from "../../../../src/rotation/reconciler/drain-tracker.js";
-import { FakeProxy } from "../../../support/lb/fake-proxy.js";
-import { createMemoryStore, sampleDesiredState } from "../../../support/lb/samples.js";
-import { createSyncedBalancer } from "../../../support/lb/virtual-balancer.js";
-import { VirtualHost } from "../../../support/lb/virtual-host.js";
+import type { Coroutine } from "../../../../src/rotation/reconciler/coroutine.ts";
+import { DrainTracker } from "../../../../src/rotation/reconciler/drain-tracker.ts";
+import { FakeProxy } from "../../../support/lb/fake-proxy.ts";
+import { createMemoryStore, sampleDesiredState } from "../../../support/lb/samples.ts";
+import { createSyncedBalancer } from "../../../support/lb/virtual-balancer.ts";
+import { VirtualHost } from "../../../support/lb/virtual-host.ts";
 
 const serving = new FakeProxy(
   new VirtualHost(),

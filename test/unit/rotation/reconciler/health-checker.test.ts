@@ -1,6 +1,6 @@
 import { expect, test, vi } from "vitest";
-import { TimerQueue } from "../../../../src/base/time/timers.js";
-import { HealthChecker } from "../../../../src/rotation/reconciler/health-checker.js";
+import { TimerQueue } from "../../../../src/base/time/timers.ts";
+import { HealthChecker } from "../../../../src/rotation/reconciler/health-checker.ts";
 
 /** Starts the first checks of `count` services, of which 50 run at a time. */
 function startChecks(count: number) {

@@ -1,8 +1,8 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import type { Instant } from "../../../../src/base/units.js";
-import type { ReloadThrottleConfig } from "../../../../src/rotation/config/config.js";
-import { ReloadThrottle } from "../../../../src/rotation/reconciler/reload-throttle.js";
+import type { Instant } from "../../../../src/base/units.ts";
+import type { ReloadThrottleConfig } from "../../../../src/rotation/config/config.ts";
+import { ReloadThrottle } from "../../../../src/rotation/reconciler/reload-throttle.ts";
 
 const config: ReloadThrottleConfig = {
   quiet: 50,

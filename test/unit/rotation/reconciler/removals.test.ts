@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import type { AdminState } from "../../../../src/rotation/model/desired-state.js";
-import type { LiveServer } from "../../../../src/rotation/model/live-state.js";
-import { listRemovals } from "../../../../src/rotation/reconciler/removals.js";
-import { sampleDesiredState } from "../../../support/lb/samples.js";
+import type { AdminState } from "../../../../src/rotation/model/desired-state.ts";
+import type { LiveServer } from "../../../../src/rotation/model/live-state.ts";
+import { listRemovals } from "../../../../src/rotation/reconciler/removals.ts";
+import { sampleDesiredState } from "../../../support/lb/samples.ts";
 
 const live: LiveServer = {
   ...{ pool: "web", name: "s01", node: "web1", ip: "10.0.0.1", port: 80 },

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { noDeadline, Scheduler } from "../../../../src/rotation/reconciler/scheduler.js";
-import { VirtualHost } from "../../../support/lb/virtual-host.js";
+import { noDeadline, Scheduler } from "../../../../src/rotation/reconciler/scheduler.ts";
+import { VirtualHost } from "../../../support/lb/virtual-host.ts";
 
 function createScheduler() {
   const host = new VirtualHost();

@@ -8,7 +8,7 @@ import {
   serverStates,
   tcpCheck,
   webPool,
-} from "../../../support/lb/policy.js";
+} from "../../../support/lb/policy.ts";
 
 const address = "10.0.0.1:80";
 

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { serviceMember, servicesBalancer } from "../../../support/lb/services.js";
-import { createSyncedBalancer } from "../../../support/lb/virtual-balancer.js";
+import { serviceMember, servicesBalancer } from "../../../support/lb/services.ts";
+import { createSyncedBalancer } from "../../../support/lb/virtual-balancer.ts";
 
 test("limits the reloads that a stream of new services causes", async () => {
   const { services, governor } = servicesBalancer({ max_services: 256 });

@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
-import { formatLbStatus } from "../../../../src/cli/lb/status-format.js";
-import { serviceMember, servicesBalancer } from "../../../support/lb/services.js";
+import { formatLbStatus } from "../../../../src/cli/lb/status-format.ts";
+import { serviceMember, servicesBalancer } from "../../../support/lb/services.ts";
 import {
   createSyncedBalancer,
   type VirtualBalancer,
-} from "../../../support/lb/virtual-balancer.js";
+} from "../../../support/lb/virtual-balancer.ts";
 
 /** Creates a balancer with the pool `web` and services. Without `runtime`, every change reloads. */
 function createBalancer(runtime: boolean, servicesKeys: object = {}): Promise<VirtualBalancer> {

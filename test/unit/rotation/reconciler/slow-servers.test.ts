@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { formatLbStatus } from "../../../../src/cli/lb/status-format.js";
-import { decodeFilelessConfig } from "../../../../src/rotation/config/config-file.js";
-import { summarizeVerdicts } from "../../../../src/rotation/model/verdict.js";
-import { VirtualBalancer } from "../../../support/lb/virtual-balancer.js";
+import { formatLbStatus } from "../../../../src/cli/lb/status-format.ts";
+import { decodeFilelessConfig } from "../../../../src/rotation/config/config-file.ts";
+import { summarizeVerdicts } from "../../../../src/rotation/model/verdict.ts";
+import { VirtualBalancer } from "../../../support/lb/virtual-balancer.ts";
 
 const ready = { state: "ready" };
 const slow = { state: "starting", degraded: "slow" };

@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
-import { OperatorError } from "../../../../src/base/errors.js";
-import { seconds } from "../../../../src/base/units.js";
-import type { DesiredState } from "../../../../src/rotation/model/desired-state.js";
-import type { CloseResult, LiveServer } from "../../../../src/rotation/model/live-state.js";
-import { DrainTracker } from "../../../../src/rotation/reconciler/drain-tracker.js";
-import { createMemoryStore } from "../../../support/lb/samples.js";
-import { createSyncedBalancer } from "../../../support/lb/virtual-balancer.js";
+import { OperatorError } from "../../../../src/base/errors.ts";
+import { seconds } from "../../../../src/base/units.ts";
+import type { DesiredState } from "../../../../src/rotation/model/desired-state.ts";
+import type { CloseResult, LiveServer } from "../../../../src/rotation/model/live-state.ts";
+import { DrainTracker } from "../../../../src/rotation/reconciler/drain-tracker.ts";
+import { createMemoryStore } from "../../../support/lb/samples.ts";
+import { createSyncedBalancer } from "../../../support/lb/virtual-balancer.ts";
 
 test("backs off while a connection cannot be closed, and still detects when it closes", async () => {
   const harness = await createSyncedBalancer(["web1", "web2"]);

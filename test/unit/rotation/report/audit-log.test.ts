@@ -1,9 +1,9 @@
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { AuditLog } from "../../../../src/rotation/report/audit-log.js";
-import { RecordedLog } from "../../../support/recorded-log.js";
-import { tempDir } from "../../../support/temp-dir.js";
+import { AuditLog } from "../../../../src/rotation/report/audit-log.ts";
+import { RecordedLog } from "../../../support/recorded-log.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 test("rotates a full log, and has written its entries in order when it is closed", async () => {
   const full = "\n".repeat(1_000_001);

@@ -1,9 +1,9 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { StatusFile } from "../../../../src/rotation/report/status-file.js";
-import { RecordedLog } from "../../../support/recorded-log.js";
-import { tempDir } from "../../../support/temp-dir.js";
+import { StatusFile } from "../../../../src/rotation/report/status-file.ts";
+import { RecordedLog } from "../../../support/recorded-log.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 test("renews an unchanged status for 30 s each time, and not when a periodic sync starts", async () => {
   const path = join(tempDir(), "status.json");

@@ -4,9 +4,9 @@ import { expect, test } from "vitest";
 import {
   computeKeepalivedTrackValue,
   KeepalivedTrackFile,
-} from "../../../../src/rotation/report/track-file.js";
-import { RecordedLog } from "../../../support/recorded-log.js";
-import { tempDir } from "../../../support/temp-dir.js";
+} from "../../../../src/rotation/report/track-file.ts";
+import { RecordedLog } from "../../../support/recorded-log.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 test.for([
   { areReachable: true, value: 0, preferred: 20 },

@@ -2,10 +2,10 @@ import { expect, test } from "vitest";
 import {
   ConflictingAddresses,
   shouldProbeAddress,
-} from "../../../../src/serf/extensions/conflicting-addresses.js";
-import type { LocalNameConflict } from "../../../../src/swim/host.js";
-import { peerAddress } from "../../../support/cluster/serf-harness.js";
-import { noBytes, stockVersions } from "../../../support/cluster/swim-host.js";
+} from "../../../../src/serf/extensions/conflicting-addresses.ts";
+import type { LocalNameConflict } from "../../../../src/swim/host.ts";
+import { peerAddress } from "../../../support/cluster/serf-harness.ts";
+import { noBytes, stockVersions } from "../../../support/cluster/swim-host.ts";
 
 const conflict = (changes: Partial<LocalNameConflict> = {}): LocalNameConflict => ({
   address: peerAddress(2),

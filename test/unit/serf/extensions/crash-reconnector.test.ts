@@ -1,8 +1,8 @@
 import { expect, onTestFinished, test, vi } from "vitest";
-import { hours } from "../../../../src/base/units.js";
-import { Swim } from "../../../../src/swim/swim.js";
-import { SerfCluster } from "../../../support/cluster/serf-cluster.js";
-import { sampleSize } from "../../../support/seeds.js";
+import { hours } from "../../../../src/base/units.ts";
+import { Swim } from "../../../../src/swim/swim.ts";
+import { SerfCluster } from "../../../support/cluster/serf-cluster.ts";
+import { sampleSize } from "../../../support/seeds.ts";
 
 /** Starts a cluster without the regular reconnect, and kills `n0`, which runs on host 1. */
 function killFirst(size: number, seed = 1) {

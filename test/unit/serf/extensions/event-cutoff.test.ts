@@ -1,13 +1,13 @@
 import { beforeEach, describe, expect, test, vi } from "vitest";
-import { formatSnapshotRecord } from "../../../../src/serf/snapshot/snapshot.js";
-import { replaySnapshot } from "../../../../src/serf/snapshot/snapshot-replay.js";
-import { UserEventManager } from "../../../../src/serf/user-events.js";
+import { formatSnapshotRecord } from "../../../../src/serf/snapshot/snapshot.ts";
+import { replaySnapshot } from "../../../../src/serf/snapshot/snapshot-replay.ts";
+import { UserEventManager } from "../../../../src/serf/user-events.ts";
 import {
   type ClusterNode,
   emptySnapshot,
   SerfCluster,
-} from "../../../support/cluster/serf-cluster.js";
-import { remoteState, SerfHarness } from "../../../support/cluster/serf-harness.js";
+} from "../../../support/cluster/serf-cluster.ts";
+import { remoteState, SerfHarness } from "../../../support/cluster/serf-harness.ts";
 
 /** Sends an event, and runs until only a push/pull can still carry it. */
 function send(cluster: SerfCluster, node: ClusterNode, name: string): void {

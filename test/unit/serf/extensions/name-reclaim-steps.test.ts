@@ -1,21 +1,21 @@
 import { describe, expect, test } from "vitest";
-import type { Address } from "../../../../src/base/cluster/address.js";
-import type { SerfContext } from "../../../../src/serf/context.js";
-import { NameReclaimer } from "../../../../src/serf/extensions/name-reclaimer.js";
+import type { Address } from "../../../../src/base/cluster/address.ts";
+import type { SerfContext } from "../../../../src/serf/context.ts";
+import { NameReclaimer } from "../../../../src/serf/extensions/name-reclaimer.ts";
 import type {
   QueryListener,
   QueryManager,
   RunningQuery,
-} from "../../../../src/serf/queries/query-manager.js";
-import type { NodeIdentityProbe } from "../../../../src/swim/extensions/address-change/name-probe.js";
-import type { LocalNameConflict } from "../../../../src/swim/host.js";
-import type { PreviousAddress } from "../../../../src/swim/local-state-broadcaster.js";
-import { encodeSerfMessage } from "../../../../src/wire/serf-codec.js";
-import { createTestSerfContext, runTimers } from "../../../support/cluster/serf-context.js";
-import { peerAddress } from "../../../support/cluster/serf-harness.js";
-import { noBytes, stockVersions } from "../../../support/cluster/swim-host.js";
-import { createSwimPeer } from "../../../support/members.js";
-import { RecordedLog } from "../../../support/recorded-log.js";
+} from "../../../../src/serf/queries/query-manager.ts";
+import type { NodeIdentityProbe } from "../../../../src/swim/extensions/address-change/name-probe.ts";
+import type { LocalNameConflict } from "../../../../src/swim/host.ts";
+import type { PreviousAddress } from "../../../../src/swim/local-state-broadcaster.ts";
+import { encodeSerfMessage } from "../../../../src/wire/serf-codec.ts";
+import { createTestSerfContext, runTimers } from "../../../support/cluster/serf-context.ts";
+import { peerAddress } from "../../../support/cluster/serf-harness.ts";
+import { noBytes, stockVersions } from "../../../support/cluster/swim-host.ts";
+import { createSwimPeer } from "../../../support/members.ts";
+import { RecordedLog } from "../../../support/recorded-log.ts";
 
 const [localAddress, oldAddress] = [peerAddress(1), peerAddress(9)];
 type Votes = Record<string, Address | undefined>;

@@ -3,17 +3,17 @@ import {
   formatAddress,
   isSameAddress,
   toIpv4MappedIp,
-} from "../../../../src/base/cluster/address.js";
-import { type Millis, minutes, seconds } from "../../../../src/base/units.js";
-import { type ClusterNode, SerfCluster } from "../../../support/cluster/serf-cluster.js";
+} from "../../../../src/base/cluster/address.ts";
+import { type Millis, minutes, seconds } from "../../../../src/base/units.ts";
+import { type ClusterNode, SerfCluster } from "../../../support/cluster/serf-cluster.ts";
 import {
   peerAddress,
   remoteState,
   SerfHarness,
   stockVersions,
-} from "../../../support/cluster/serf-harness.js";
-import { serfLikeOptions, simulateSerfCoalescing } from "../../../support/cluster/serf-like.js";
-import { seeds } from "../../../support/seeds.js";
+} from "../../../support/cluster/serf-harness.ts";
+import { serfLikeOptions, simulateSerfCoalescing } from "../../../support/cluster/serf-like.ts";
+import { seeds } from "../../../support/seeds.ts";
 
 const noBytes = new Uint8Array();
 const newAddress = "10.0.0.77:7946";

@@ -1,20 +1,20 @@
 import { describe, expect, test, vi } from "vitest";
-import type { Address } from "../../../../src/base/cluster/address.js";
-import { SeededRandom } from "../../../../src/base/random.js";
-import { type Instant, minutes, seconds } from "../../../../src/base/units.js";
-import type { SeedJoinerOptions, SeedSource } from "../../../../src/serf/extensions/seed-joiner.js";
+import type { Address } from "../../../../src/base/cluster/address.ts";
+import { SeededRandom } from "../../../../src/base/random.ts";
+import { type Instant, minutes, seconds } from "../../../../src/base/units.ts";
+import type { SeedJoinerOptions, SeedSource } from "../../../../src/serf/extensions/seed-joiner.ts";
 import {
   computeSeedRetryDelay,
   SeedJoiner,
   type SeedRetryState,
-} from "../../../../src/serf/extensions/seed-joiner.js";
-import { Membership } from "../../../../src/serf/membership.js";
-import { ClusterSimulator, type SimNode } from "../../../../src/sim/engine/cluster-simulator.js";
-import type { Swim } from "../../../../src/swim/swim.js";
-import { createTestSerfContext, runTimers } from "../../../support/cluster/serf-context.js";
-import { peerAddress } from "../../../support/cluster/serf-harness.js";
-import { createSwimPeer } from "../../../support/members.js";
-import { RecordedLog } from "../../../support/recorded-log.js";
+} from "../../../../src/serf/extensions/seed-joiner.ts";
+import { Membership } from "../../../../src/serf/membership.ts";
+import { ClusterSimulator, type SimNode } from "../../../../src/sim/engine/cluster-simulator.ts";
+import type { Swim } from "../../../../src/swim/swim.ts";
+import { createTestSerfContext, runTimers } from "../../../support/cluster/serf-context.ts";
+import { peerAddress } from "../../../support/cluster/serf-harness.ts";
+import { createSwimPeer } from "../../../support/members.ts";
+import { RecordedLog } from "../../../support/recorded-log.ts";
 
 const interval = seconds(30);
 

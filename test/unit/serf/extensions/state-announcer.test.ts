@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { timingProfiles } from "../../../../src/swim/config.js";
-import { openPacket } from "../../../../src/wire/envelope.js";
-import { decodePacket } from "../../../../src/wire/packet.js";
-import { SerfCluster } from "../../../support/cluster/serf-cluster.js";
+import { timingProfiles } from "../../../../src/swim/config.ts";
+import { openPacket } from "../../../../src/wire/envelope.ts";
+import { decodePacket } from "../../../../src/wire/packet.ts";
+import { SerfCluster } from "../../../support/cluster/serf-cluster.ts";
 
 /** Without push/pull, only packets can deliver a tag. */
 const timing = { ...timingProfiles.lan, pushPullInterval: 86_400_000 };

@@ -3,12 +3,12 @@ import {
   type Address,
   formatAddress,
   isSameAddress,
-} from "../../../../src/base/cluster/address.js";
-import { InternalQueryHandler } from "../../../../src/serf/queries/internal-queries.js";
-import type { QueryMessage } from "../../../../src/wire/serf-messages.js";
-import { createTestSerfContext } from "../../../support/cluster/serf-context.js";
-import { address, text } from "../../../support/cluster/swim-host.js";
-import { createSerfPeer } from "../../../support/members.js";
+} from "../../../../src/base/cluster/address.ts";
+import { InternalQueryHandler } from "../../../../src/serf/queries/internal-queries.ts";
+import type { QueryMessage } from "../../../../src/wire/serf-messages.ts";
+import { createTestSerfContext } from "../../../support/cluster/serf-context.ts";
+import { address, text } from "../../../support/cluster/swim-host.ts";
+import { createSerfPeer } from "../../../support/members.ts";
 
 const oldAddress = address("10.0.0.1:7946");
 const newAddress = address("10.0.0.2:7946");

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
-import { type QueryMessage, queryFlagNoBroadcast } from "../../../../src/wire/serf-messages.js";
-import { startRecordedQuery } from "../../../support/cluster/query-recorder.js";
-import { emptySnapshot, type NodeOptions } from "../../../support/cluster/serf-cluster.js";
-import { peerAddress, SerfHarness } from "../../../support/cluster/serf-harness.js";
+import { type QueryMessage, queryFlagNoBroadcast } from "../../../../src/wire/serf-messages.ts";
+import { startRecordedQuery } from "../../../support/cluster/query-recorder.ts";
+import { emptySnapshot, type NodeOptions } from "../../../support/cluster/serf-cluster.ts";
+import { peerAddress, SerfHarness } from "../../../support/cluster/serf-harness.ts";
 
 describe("sending a direct query", () => {
   const direct = { members: ["lb", "unknown", "self"], isAlsoGossiped: false };

@@ -1,17 +1,17 @@
 import { describe, expect, test } from "vitest";
-import type { Bytes } from "../../../../src/base/units.js";
-import type { SerfContext } from "../../../../src/serf/context.js";
+import type { Bytes } from "../../../../src/base/units.ts";
+import type { SerfContext } from "../../../../src/serf/context.ts";
 import {
   handleListKeys,
   KeyChangeHandler,
-} from "../../../../src/serf/queries/key-query-handler.js";
-import { Keyring } from "../../../../src/wire/keyring.js";
-import { decodeSerfMessage, encodeSerfMessage } from "../../../../src/wire/serf-codec.js";
-import type { KeyResponse } from "../../../../src/wire/serf-messages.js";
-import { EncryptedCluster } from "../../../support/cluster/encrypted-cluster.js";
-import { createTestSerfContext } from "../../../support/cluster/serf-context.js";
-import { RecordedLog } from "../../../support/recorded-log.js";
-import { hex, loadVectors, unhex } from "../../wire/vectors.js";
+} from "../../../../src/serf/queries/key-query-handler.ts";
+import { Keyring } from "../../../../src/wire/keyring.ts";
+import { decodeSerfMessage, encodeSerfMessage } from "../../../../src/wire/serf-codec.ts";
+import type { KeyResponse } from "../../../../src/wire/serf-messages.ts";
+import { EncryptedCluster } from "../../../support/cluster/encrypted-cluster.ts";
+import { createTestSerfContext } from "../../../support/cluster/serf-context.ts";
+import { RecordedLog } from "../../../support/recorded-log.ts";
+import { hex, loadVectors, unhex } from "../../wire/vectors.ts";
 
 const createKey = (fill: number, size = 16): Bytes => new Uint8Array(size).fill(fill);
 const base64 = (key: Bytes): string => Buffer.from(key).toString("base64");

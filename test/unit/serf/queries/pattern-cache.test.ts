@@ -5,7 +5,7 @@ import {
   compileRe2Pattern,
   estimateRegexCost,
   PatternCache,
-} from "../../../../src/serf/queries/pattern-cache.js";
+} from "../../../../src/serf/queries/pattern-cache.ts";
 
 test.for([
   { expression: "^web$", text: "web", matches: true },

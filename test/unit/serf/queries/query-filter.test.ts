@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
-import { PatternCache } from "../../../../src/serf/queries/pattern-cache.js";
-import { matchesFilters } from "../../../../src/serf/queries/query-inbox.js";
-import { encodeQueryFilter } from "../../../../src/wire/serf-codec.js";
-import type { QueryFilter } from "../../../../src/wire/serf-messages.js";
-import { createTestSerfContext } from "../../../support/cluster/serf-context.js";
-import { RecordedLog } from "../../../support/recorded-log.js";
+import { PatternCache } from "../../../../src/serf/queries/pattern-cache.ts";
+import { matchesFilters } from "../../../../src/serf/queries/query-inbox.ts";
+import { encodeQueryFilter } from "../../../../src/wire/serf-codec.ts";
+import type { QueryFilter } from "../../../../src/wire/serf-messages.ts";
+import { createTestSerfContext } from "../../../support/cluster/serf-context.ts";
+import { RecordedLog } from "../../../support/recorded-log.ts";
 
 const tags = new Map([["role", "web-frontend"]]);
 

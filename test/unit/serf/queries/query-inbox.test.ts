@@ -1,14 +1,14 @@
 import { describe, expect, test } from "vitest";
-import { OperatorError } from "../../../../src/base/errors.js";
-import { minutes } from "../../../../src/base/units.js";
-import type { QueryEvent } from "../../../../src/serf/events.js";
+import { OperatorError } from "../../../../src/base/errors.ts";
+import { minutes } from "../../../../src/base/units.ts";
+import type { QueryEvent } from "../../../../src/serf/events.ts";
 import {
   decodeSerfMessage,
   encodeQueryFilter,
   encodeSerfMessage,
-} from "../../../../src/wire/serf-codec.js";
-import type { QueryFilter, QueryMessage } from "../../../../src/wire/serf-messages.js";
-import { peerAddress, SerfHarness } from "../../../support/cluster/serf-harness.js";
+} from "../../../../src/wire/serf-codec.ts";
+import type { QueryFilter, QueryMessage } from "../../../../src/wire/serf-messages.ts";
+import { peerAddress, SerfHarness } from "../../../support/cluster/serf-harness.ts";
 
 const text = (value: string): Uint8Array => Uint8Array.from(Buffer.from(value));
 const originator = peerAddress(50);

@@ -1,21 +1,21 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { OperatorError } from "../../../../src/base/errors.js";
-import { seconds } from "../../../../src/base/units.js";
-import type { QueryParams } from "../../../../src/serf/queries/query-manager.js";
-import type { QueryResponse } from "../../../../src/wire/serf-messages.js";
+import { OperatorError } from "../../../../src/base/errors.ts";
+import { seconds } from "../../../../src/base/units.ts";
+import type { QueryParams } from "../../../../src/serf/queries/query-manager.ts";
+import type { QueryResponse } from "../../../../src/wire/serf-messages.ts";
 import {
   makeQueryParams,
   QueryRecorder,
   respondToQueries,
   startRecordedQuery,
-} from "../../../support/cluster/query-recorder.js";
+} from "../../../support/cluster/query-recorder.ts";
 import {
   type ClusterNode,
   type ClusterOptions,
   SerfCluster,
-} from "../../../support/cluster/serf-cluster.js";
-import { SerfHarness } from "../../../support/cluster/serf-harness.js";
+} from "../../../support/cluster/serf-cluster.ts";
+import { SerfHarness } from "../../../support/cluster/serf-harness.ts";
 
 const threeNames = ["a", "b", "c"];
 

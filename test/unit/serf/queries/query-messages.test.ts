@@ -1,19 +1,19 @@
 import { describe, expect, test } from "vitest";
-import { OperatorError } from "../../../../src/base/errors.js";
-import { TimerQueue } from "../../../../src/base/time/timers.js";
-import type { Bytes } from "../../../../src/base/units.js";
-import type { SerfConfig } from "../../../../src/serf/config.js";
-import { LamportClock } from "../../../../src/serf/lamport-clock.js";
-import { QueryManager } from "../../../../src/serf/queries/query-manager.js";
-import { timingProfiles } from "../../../../src/swim/config.js";
-import type { SwimMember } from "../../../../src/swim/members/member.js";
-import type { MemberTable } from "../../../../src/swim/members/member-table.js";
-import { decodeSerfMessage } from "../../../../src/wire/serf-codec.js";
-import type { QueryMessage } from "../../../../src/wire/serf-messages.js";
-import { makeQueryParams, QueryRecorder } from "../../../support/cluster/query-recorder.js";
-import { createTestSerfContext } from "../../../support/cluster/serf-context.js";
-import { SerfHarness } from "../../../support/cluster/serf-harness.js";
-import { hex, loadVectors, unhex } from "../../wire/vectors.js";
+import { OperatorError } from "../../../../src/base/errors.ts";
+import { TimerQueue } from "../../../../src/base/time/timers.ts";
+import type { Bytes } from "../../../../src/base/units.ts";
+import type { SerfConfig } from "../../../../src/serf/config.ts";
+import { LamportClock } from "../../../../src/serf/lamport-clock.ts";
+import { QueryManager } from "../../../../src/serf/queries/query-manager.ts";
+import { timingProfiles } from "../../../../src/swim/config.ts";
+import type { SwimMember } from "../../../../src/swim/members/member.ts";
+import type { MemberTable } from "../../../../src/swim/members/member-table.ts";
+import { decodeSerfMessage } from "../../../../src/wire/serf-codec.ts";
+import type { QueryMessage } from "../../../../src/wire/serf-messages.ts";
+import { makeQueryParams, QueryRecorder } from "../../../support/cluster/query-recorder.ts";
+import { createTestSerfContext } from "../../../support/cluster/serf-context.ts";
+import { SerfHarness } from "../../../support/cluster/serf-harness.ts";
+import { hex, loadVectors, unhex } from "../../wire/vectors.ts";
 
 interface Setup {
   readonly config?: Partial<SerfConfig>;

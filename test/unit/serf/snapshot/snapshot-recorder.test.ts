@@ -1,14 +1,14 @@
 import { describe, expect, test } from "vitest";
-import { acceptAll } from "../../../../src/serf/remote-filter.js";
+import { acceptAll } from "../../../../src/serf/remote-filter.ts";
 import {
   formatCompactedSnapshot,
   formatSnapshotRecord,
-} from "../../../../src/serf/snapshot/snapshot.js";
-import { replaySnapshot } from "../../../../src/serf/snapshot/snapshot-replay.js";
-import { timingProfiles } from "../../../../src/swim/config.js";
-import { encodeQueryFilter } from "../../../../src/wire/serf-codec.js";
-import { emptySnapshot } from "../../../support/cluster/serf-cluster.js";
-import { peerAddress, remoteState, SerfHarness } from "../../../support/cluster/serf-harness.js";
+} from "../../../../src/serf/snapshot/snapshot.ts";
+import { replaySnapshot } from "../../../../src/serf/snapshot/snapshot-replay.ts";
+import { timingProfiles } from "../../../../src/swim/config.ts";
+import { encodeQueryFilter } from "../../../../src/wire/serf-codec.ts";
+import { emptySnapshot } from "../../../support/cluster/serf-cluster.ts";
+import { peerAddress, remoteState, SerfHarness } from "../../../support/cluster/serf-harness.ts";
 
 const text = (value: string): Uint8Array => Uint8Array.from(Buffer.from(value));
 

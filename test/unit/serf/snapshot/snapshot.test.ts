@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { formatAddress } from "../../../../src/base/cluster/address.js";
+import { formatAddress } from "../../../../src/base/cluster/address.ts";
 import {
   coversSkippedEvents,
   formatCompactedSnapshot,
@@ -9,10 +9,10 @@ import {
   getCompactionThresholdBytes,
   parseSnapshotRecord,
   type SnapshotRecord,
-} from "../../../../src/serf/snapshot/snapshot.js";
-import { toSnapshotRecord } from "../../../../src/serf/snapshot/snapshot-recorder.js";
-import { replaySnapshot } from "../../../../src/serf/snapshot/snapshot-replay.js";
-import { createSerfPeer } from "../../../support/members.js";
+} from "../../../../src/serf/snapshot/snapshot.ts";
+import { toSnapshotRecord } from "../../../../src/serf/snapshot/snapshot-recorder.ts";
+import { replaySnapshot } from "../../../../src/serf/snapshot/snapshot-replay.ts";
+import { createSerfPeer } from "../../../support/members.ts";
 
 const recorded = JSON.parse(
   readFileSync(new URL("../../../fixtures/vectors/snapshot.json", import.meta.url), "utf8"),

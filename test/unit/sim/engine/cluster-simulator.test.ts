@@ -1,12 +1,12 @@
 import { describe, expect, test } from "vitest";
-import { minutes, seconds } from "../../../../src/base/units.js";
-import type { SerfEvent } from "../../../../src/serf/events.js";
+import { minutes, seconds } from "../../../../src/base/units.ts";
+import type { SerfEvent } from "../../../../src/serf/events.ts";
 import {
   ClusterSimulator,
   type NodeStartOptions,
   type SimNode,
-} from "../../../../src/sim/engine/cluster-simulator.js";
-import type { SimProcess } from "../../../../src/sim/engine/sim-process.js";
+} from "../../../../src/sim/engine/cluster-simulator.ts";
+import type { SimProcess } from "../../../../src/sim/engine/sim-process.ts";
 
 /** Records each node's events as lines such as `n1 member-failed n2`. */
 class EventRecorder {

@@ -1,6 +1,6 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { CopyOnWriteMap } from "../../../../src/sim/engine/copy-on-write-map.js";
+import { CopyOnWriteMap } from "../../../../src/sim/engine/copy-on-write-map.ts";
 
 const name = fc.constantFrom("a", "b", "c", "d", "e");
 const change = fc.oneof(

@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
-import { SeededRandom } from "../../../../src/base/random.js";
+import { SeededRandom } from "../../../../src/base/random.ts";
 import {
   defaultNetworkConditions,
   type NetworkConditions,
   type NetworkFault,
   SimulatedNetwork,
-} from "../../../../src/sim/engine/network.js";
+} from "../../../../src/sim/engine/network.ts";
 
 function createNetwork(conditions: Partial<NetworkConditions> = {}): SimulatedNetwork {
   return new SimulatedNetwork(new SeededRandom(1, 2), {

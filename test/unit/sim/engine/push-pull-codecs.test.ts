@@ -1,22 +1,22 @@
 import { afterEach, describe, expect, test, vi } from "vitest";
-import { minutes, seconds } from "../../../../src/base/units.js";
-import { serfDefaults } from "../../../../src/serf/config.js";
-import { Serf } from "../../../../src/serf/serf.js";
-import { defaultStateCodec } from "../../../../src/serf/state-codec.js";
+import { minutes, seconds } from "../../../../src/base/units.ts";
+import { serfDefaults } from "../../../../src/serf/config.ts";
+import { Serf } from "../../../../src/serf/serf.ts";
+import { defaultStateCodec } from "../../../../src/serf/state-codec.ts";
 import {
   ClusterSimulator,
   type SimNodeConfig,
-} from "../../../../src/sim/engine/cluster-simulator.js";
-import { SharedSerfState } from "../../../../src/sim/engine/shared-member-list.js";
-import { defaultPushPullCodec } from "../../../../src/swim/members/push-pull-codec.js";
-import { emptyBytes } from "../../../../src/wire/bytes.js";
-import type { SerfPushPull } from "../../../../src/wire/serf-messages.js";
-import { StreamReader } from "../../../../src/wire/stream.js";
-import { address } from "../../../support/cluster/swim-host.js";
-import { sampleSeeds } from "../../../support/seeds.js";
-import { generatePlan } from "../../../support/trial/plan.js";
-import { Trace } from "../../../support/trial/trace.js";
-import { runTrial } from "../../../support/trial/trial.js";
+} from "../../../../src/sim/engine/cluster-simulator.ts";
+import { SharedSerfState } from "../../../../src/sim/engine/shared-member-list.ts";
+import { defaultPushPullCodec } from "../../../../src/swim/members/push-pull-codec.ts";
+import { emptyBytes } from "../../../../src/wire/bytes.ts";
+import type { SerfPushPull } from "../../../../src/wire/serf-messages.ts";
+import { StreamReader } from "../../../../src/wire/stream.ts";
+import { address } from "../../../support/cluster/swim-host.ts";
+import { sampleSeeds } from "../../../support/seeds.ts";
+import { generatePlan } from "../../../support/trial/plan.ts";
+import { Trace } from "../../../support/trial/trace.ts";
+import { runTrial } from "../../../support/trial/trial.ts";
 
 afterEach(() => {
   vi.restoreAllMocks();

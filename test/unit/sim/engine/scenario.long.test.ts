@@ -1,19 +1,19 @@
 import { describe, expect, test } from "vitest";
-import { seconds } from "../../../../src/base/units.js";
-import { defaultNetworkConditions } from "../../../../src/sim/engine/network.js";
+import { seconds } from "../../../../src/base/units.ts";
+import { defaultNetworkConditions } from "../../../../src/sim/engine/network.ts";
 import {
   computeMedianMinMax,
   computePercentiles,
   computeQuantile,
   toPercentileCurve,
-} from "../../../../src/sim/engine/scenario/quantiles.js";
+} from "../../../../src/sim/engine/scenario/quantiles.ts";
 import {
   runScenario,
   type Scenario,
   type ScenarioReport,
-} from "../../../../src/sim/engine/scenario/run.js";
-import { summariseRuns } from "../../../../src/sim/engine/scenario/summary.js";
-import { timingProfiles } from "../../../../src/swim/config.js";
+} from "../../../../src/sim/engine/scenario/run.ts";
+import { summariseRuns } from "../../../../src/sim/engine/scenario/summary.ts";
+import { timingProfiles } from "../../../../src/swim/config.ts";
 
 const baseScenario: Scenario = {
   nodes: 12,

@@ -1,13 +1,13 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { SeededRandom } from "../../../../src/base/random.js";
-import { SharedMemberList } from "../../../../src/sim/engine/shared-member-list.js";
-import { type MemberRecord, toPushNodeState } from "../../../../src/swim/members/member.js";
-import type { MemberStore } from "../../../../src/swim/members/member-store.js";
-import { MemberTable } from "../../../../src/swim/members/member-table.js";
-import { encodeStreamMessage, StreamReader } from "../../../../src/wire/stream.js";
-import type { PushPullMessage } from "../../../../src/wire/swim-messages.js";
-import { address, noBytes, stockVersions } from "../../../support/cluster/swim-host.js";
+import { SeededRandom } from "../../../../src/base/random.ts";
+import { SharedMemberList } from "../../../../src/sim/engine/shared-member-list.ts";
+import { type MemberRecord, toPushNodeState } from "../../../../src/swim/members/member.ts";
+import type { MemberStore } from "../../../../src/swim/members/member-store.ts";
+import { MemberTable } from "../../../../src/swim/members/member-table.ts";
+import { encodeStreamMessage, StreamReader } from "../../../../src/wire/stream.ts";
+import type { PushPullMessage } from "../../../../src/wire/swim-messages.ts";
+import { address, noBytes, stockVersions } from "../../../support/cluster/swim-host.ts";
 
 const names = Array.from({ length: 12 }, (_, index) => `m${index}`);
 const graceTime = 1_000;

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { SeededRandom } from "../../../../src/base/random.js";
-import { VirtualDisk } from "../../../../src/sim/engine/virtual-disk.js";
+import { SeededRandom } from "../../../../src/base/random.ts";
+import { VirtualDisk } from "../../../../src/sim/engine/virtual-disk.ts";
 
 const random = (): SeededRandom => new SeededRandom(1, 1);
 const clock = (ltime: number) => ({ kind: "clock", ltime }) as const;

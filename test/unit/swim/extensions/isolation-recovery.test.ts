@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
-import { handleAlive } from "../../../../src/swim/alive.js";
-import { noGossipExtensions, timingProfiles } from "../../../../src/swim/config.js";
-import { createSwimContext } from "../../../../src/swim/context.js";
-import { IsolationRecovery } from "../../../../src/swim/extensions/isolation-recovery.js";
-import { handleDeadMessage, handleSuspectMessage } from "../../../../src/swim/suspect-dead.js";
+import { handleAlive } from "../../../../src/swim/alive.ts";
+import { noGossipExtensions, timingProfiles } from "../../../../src/swim/config.ts";
+import { createSwimContext } from "../../../../src/swim/context.ts";
+import { IsolationRecovery } from "../../../../src/swim/extensions/isolation-recovery.ts";
+import { handleDeadMessage, handleSuspectMessage } from "../../../../src/swim/suspect-dead.ts";
 import {
   addressOf,
   deliver,
@@ -12,13 +12,13 @@ import {
   makeSuspectMessage,
   startQuietNode,
   takeMessages,
-} from "../../../support/cluster/swim-fixtures.js";
+} from "../../../support/cluster/swim-fixtures.ts";
 import {
   address,
   makeAliveMessage,
   noBytes,
   SwimHarness,
-} from "../../../support/cluster/swim-host.js";
+} from "../../../support/cluster/swim-host.ts";
 
 /**
  * Creates a node that last heard from a peer at time 0 and has since declared `deadCount` members

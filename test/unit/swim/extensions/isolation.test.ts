@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
-import { handleAlive } from "../../../../src/swim/alive.js";
-import { createSwimContext } from "../../../../src/swim/context.js";
-import { IsolationTracker } from "../../../../src/swim/extensions/isolation.js";
-import { createMemberRecord, type MemberRecord } from "../../../../src/swim/members/member.js";
-import { handlePeerContact, handleSuspectMessage } from "../../../../src/swim/suspect-dead.js";
-import type { SuspectMessage } from "../../../../src/wire/swim-messages.js";
+import { handleAlive } from "../../../../src/swim/alive.ts";
+import { createSwimContext } from "../../../../src/swim/context.ts";
+import { IsolationTracker } from "../../../../src/swim/extensions/isolation.ts";
+import { createMemberRecord, type MemberRecord } from "../../../../src/swim/members/member.ts";
+import { handlePeerContact, handleSuspectMessage } from "../../../../src/swim/suspect-dead.ts";
+import type { SuspectMessage } from "../../../../src/wire/swim-messages.ts";
 import {
   address,
   makeAliveMessage,
@@ -14,7 +14,7 @@ import {
   swimConfig,
   TestDelegate,
   TestHost,
-} from "../../../support/cluster/swim-host.js";
+} from "../../../support/cluster/swim-host.ts";
 
 /** Starts a node that knows `peerCount` members. */
 function setup(peerCount: number, isolation = true): SwimHarness {

@@ -1,12 +1,12 @@
 import { describe, expect, test } from "vitest";
-import { allGossipExtensions, timingProfiles } from "../../../../src/swim/config.js";
-import type { PushNodeState } from "../../../../src/wire/swim-messages.js";
+import { allGossipExtensions, timingProfiles } from "../../../../src/swim/config.ts";
+import type { PushNodeState } from "../../../../src/wire/swim-messages.ts";
 import {
   makeAliveMessage,
   memberState,
   noBytes,
   SwimHarness,
-} from "../../../support/cluster/swim-host.js";
+} from "../../../support/cluster/swim-host.ts";
 
 const timing = { ...timingProfiles.lan, probeInterval: 1e9, pushPullInterval: 1e9 };
 

@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
-import type { Bytes } from "../../../../src/base/units.js";
-import type { StreamId } from "../../../../src/swim/host.js";
-import { Keyring } from "../../../../src/wire/keyring.js";
-import { encodePacketMessage } from "../../../../src/wire/packet.js";
-import type { PingMessage, PushNodeState } from "../../../../src/wire/swim-messages.js";
-import { startRecordedQuery } from "../../../support/cluster/query-recorder.js";
-import { type ClusterNode, SerfCluster } from "../../../support/cluster/serf-cluster.js";
+import type { Bytes } from "../../../../src/base/units.ts";
+import type { StreamId } from "../../../../src/swim/host.ts";
+import { Keyring } from "../../../../src/wire/keyring.ts";
+import { encodePacketMessage } from "../../../../src/wire/packet.ts";
+import type { PingMessage, PushNodeState } from "../../../../src/wire/swim-messages.ts";
+import { startRecordedQuery } from "../../../support/cluster/query-recorder.ts";
+import { type ClusterNode, SerfCluster } from "../../../support/cluster/serf-cluster.ts";
 import {
   address,
   makeAliveMessage,
@@ -13,7 +13,7 @@ import {
   noBytes,
   SwimHarness,
   text,
-} from "../../../support/cluster/swim-host.js";
+} from "../../../support/cluster/swim-host.ts";
 
 /** A source address that belongs to no member, as behind NAT. */
 const unknownAddress = "10.9.9.9:40000";

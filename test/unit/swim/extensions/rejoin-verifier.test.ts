@@ -1,14 +1,14 @@
 import { expect, test } from "vitest";
-import { seconds } from "../../../../src/base/units.js";
-import { timingProfiles } from "../../../../src/swim/config.js";
+import { seconds } from "../../../../src/base/units.ts";
+import { timingProfiles } from "../../../../src/swim/config.ts";
 import {
   ackPings,
   deliver,
   listPeers,
   makeDeadMessage,
   startQuietNode,
-} from "../../../support/cluster/swim-fixtures.js";
-import { makeAliveMessage, type SwimHarness } from "../../../support/cluster/swim-host.js";
+} from "../../../support/cluster/swim-fixtures.ts";
+import { makeAliveMessage, type SwimHarness } from "../../../support/cluster/swim-host.ts";
 
 /** Starts a node whose peers all departed at incarnation 5, more than `gossipToTheDeadTime` ago. */
 function startWithDeparted(count = 1, accuser = "m99"): SwimHarness {

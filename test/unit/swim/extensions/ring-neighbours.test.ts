@@ -1,10 +1,10 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { SeededRandom, shuffle } from "../../../../src/base/random.js";
-import { RingNeighbours } from "../../../../src/swim/extensions/ring-neighbours.js";
-import type { MemberRecord } from "../../../../src/swim/members/member.js";
-import { MemberTable } from "../../../../src/swim/members/member-table.js";
-import { noBytes, stockVersions } from "../../../support/cluster/swim-host.js";
+import { SeededRandom, shuffle } from "../../../../src/base/random.ts";
+import { RingNeighbours } from "../../../../src/swim/extensions/ring-neighbours.ts";
+import type { MemberRecord } from "../../../../src/swim/members/member.ts";
+import { MemberTable } from "../../../../src/swim/members/member-table.ts";
+import { noBytes, stockVersions } from "../../../support/cluster/swim-host.ts";
 
 function createRecord(number: number): MemberRecord {
   return {

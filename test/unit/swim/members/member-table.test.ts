@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
-import { SeededRandom } from "../../../../src/base/random.js";
-import type { MemberRecord } from "../../../../src/swim/members/member.js";
-import { MemberTable } from "../../../../src/swim/members/member-table.js";
-import type { NodeState } from "../../../../src/wire/swim-messages.js";
-import { address, noBytes, stockVersions } from "../../../support/cluster/swim-host.js";
+import { SeededRandom } from "../../../../src/base/random.ts";
+import type { MemberRecord } from "../../../../src/swim/members/member.ts";
+import { MemberTable } from "../../../../src/swim/members/member-table.ts";
+import type { NodeState } from "../../../../src/wire/swim-messages.ts";
+import { address, noBytes, stockVersions } from "../../../support/cluster/swim-host.ts";
 
 function createRecord(name: string, state: NodeState = "alive", changedAt = 0): MemberRecord {
   return {

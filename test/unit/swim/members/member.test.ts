@@ -1,18 +1,18 @@
 import { expect, test } from "vitest";
-import { handleAlive } from "../../../../src/swim/alive.js";
-import { pickEstablishedPeers } from "../../../../src/swim/base-context.js";
-import { createSwimContext } from "../../../../src/swim/context.js";
-import { isEstablished, validateNodeName } from "../../../../src/swim/members/member.js";
-import { handleSuspectMessage } from "../../../../src/swim/suspect-dead.js";
-import { listPeers, makeSuspectMessage } from "../../../support/cluster/swim-fixtures.js";
+import { handleAlive } from "../../../../src/swim/alive.ts";
+import { pickEstablishedPeers } from "../../../../src/swim/base-context.ts";
+import { createSwimContext } from "../../../../src/swim/context.ts";
+import { isEstablished, validateNodeName } from "../../../../src/swim/members/member.ts";
+import { handleSuspectMessage } from "../../../../src/swim/suspect-dead.ts";
+import { listPeers, makeSuspectMessage } from "../../../support/cluster/swim-fixtures.ts";
 import {
   makeAliveMessage,
   noBytes,
   swimConfig,
   TestDelegate,
   TestHost,
-} from "../../../support/cluster/swim-host.js";
-import { createSwimPeer } from "../../../support/members.js";
+} from "../../../support/cluster/swim-host.ts";
+import { createSwimPeer } from "../../../support/members.ts";
 
 test.for([
   { name: "web-1.example", error: undefined },

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
-import { SeededRandom } from "../../../../src/base/random.js";
-import { createMemberRecord } from "../../../../src/swim/members/member.js";
-import { createMemberStore } from "../../../../src/swim/members/member-store.js";
-import { ProbeOrder } from "../../../../src/swim/members/probe-order.js";
-import { createSwimPeer } from "../../../support/members.js";
+import { SeededRandom } from "../../../../src/base/random.ts";
+import { createMemberRecord } from "../../../../src/swim/members/member.ts";
+import { createMemberStore } from "../../../../src/swim/members/member-store.ts";
+import { ProbeOrder } from "../../../../src/swim/members/probe-order.ts";
+import { createSwimPeer } from "../../../support/members.ts";
 
 /** Returns a function that picks the next target from `ring`, whose members are named by position. */
 function createOrder(size: number) {

@@ -3,9 +3,9 @@ import {
   getMaxDirectUserMessageBytes,
   getMaxUserBroadcastBytes,
   getPacketBudgetBytes,
-} from "../../../../src/swim/transport/packet-budget.js";
-import { Keyring } from "../../../../src/wire/keyring.js";
-import { text } from "../../../support/cluster/swim-host.js";
+} from "../../../../src/swim/transport/packet-budget.ts";
+import { Keyring } from "../../../../src/wire/keyring.ts";
+import { text } from "../../../support/cluster/swim-host.ts";
 
 const keyring = new Keyring([text("0123456789abcdef")]);
 

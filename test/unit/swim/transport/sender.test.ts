@@ -1,17 +1,17 @@
 import { describe, expect, test, vi } from "vitest";
-import { timingProfiles } from "../../../../src/swim/config.js";
-import { createSwimContext } from "../../../../src/swim/context.js";
-import { Keyring } from "../../../../src/wire/keyring.js";
-import { encodePacketMessage } from "../../../../src/wire/packet.js";
-import type { PacketMessage, PingMessage } from "../../../../src/wire/swim-messages.js";
-import { readLog, startQuietNode } from "../../../support/cluster/swim-fixtures.js";
+import { timingProfiles } from "../../../../src/swim/config.ts";
+import { createSwimContext } from "../../../../src/swim/context.ts";
+import { Keyring } from "../../../../src/wire/keyring.ts";
+import { encodePacketMessage } from "../../../../src/wire/packet.ts";
+import type { PacketMessage, PingMessage } from "../../../../src/wire/swim-messages.ts";
+import { readLog, startQuietNode } from "../../../support/cluster/swim-fixtures.ts";
 import {
   address,
   makeAliveMessage,
   noBytes,
   SwimHarness,
   text,
-} from "../../../support/cluster/swim-host.js";
+} from "../../../support/cluster/swim-host.ts";
 
 const key = text("0123456789abcdef");
 

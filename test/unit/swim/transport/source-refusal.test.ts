@@ -1,13 +1,13 @@
 import { expect, test } from "vitest";
-import { formatAddress } from "../../../../src/base/cluster/address.js";
-import { createSourceRefusal } from "../../../../src/swim/transport/source-refusal.js";
-import { startQuietNode } from "../../../support/cluster/swim-fixtures.js";
+import { formatAddress } from "../../../../src/base/cluster/address.ts";
+import { createSourceRefusal } from "../../../../src/swim/transport/source-refusal.ts";
+import { startQuietNode } from "../../../support/cluster/swim-fixtures.ts";
 import {
   address,
   makeAliveMessage,
   memberState,
   noBytes,
-} from "../../../support/cluster/swim-host.js";
+} from "../../../support/cluster/swim-host.ts";
 
 const peer = "203.0.113.9:7946";
 

@@ -1,12 +1,12 @@
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { describe, expect, test } from "vitest";
-import type { StreamId, SwimOutput } from "../../../../src/swim/host.js";
-import { Keyring } from "../../../../src/wire/keyring.js";
-import { encodeStreamMessage, StreamReader } from "../../../../src/wire/stream.js";
-import type { PingMessage, StreamMessage } from "../../../../src/wire/swim-messages.js";
-import { startIdleNode, startQuietNode } from "../../../support/cluster/swim-fixtures.js";
-import { address, noBytes, SwimHarness, text } from "../../../support/cluster/swim-host.js";
+import type { StreamId, SwimOutput } from "../../../../src/swim/host.ts";
+import { Keyring } from "../../../../src/wire/keyring.ts";
+import { encodeStreamMessage, StreamReader } from "../../../../src/wire/stream.ts";
+import type { PingMessage, StreamMessage } from "../../../../src/wire/swim-messages.ts";
+import { startIdleNode, startQuietNode } from "../../../support/cluster/swim-fixtures.ts";
+import { address, noBytes, SwimHarness, text } from "../../../support/cluster/swim-host.ts";
 
 const from = address("10.9.9.9:40000");
 const key = text("0123456789abcdef");

@@ -2,8 +2,8 @@ import { execFileSync } from "node:child_process";
 import { closeSync, openSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { readPipe } from "../../../../src/system/files/read-pipe.js";
-import { tempDir } from "../../../support/temp-dir.js";
+import { readPipe } from "../../../../src/system/files/read-pipe.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 function createPipe() {
   const path = join(tempDir(), "pipe");

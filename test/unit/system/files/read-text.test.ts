@@ -1,9 +1,9 @@
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { OperatorError } from "../../../../src/base/errors.js";
-import { readTextFile, readTextFileIfExists } from "../../../../src/system/files/read-text.js";
-import { tempDir } from "../../../support/temp-dir.js";
+import { OperatorError } from "../../../../src/base/errors.ts";
+import { readTextFile, readTextFileIfExists } from "../../../../src/system/files/read-text.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 test("readTextFile reads a file that spans several chunks", () => {
   const text = "é\n".repeat(100_000);

@@ -5,8 +5,8 @@ import { expect, test } from "vitest";
 import {
   planInPlaceWrites,
   writeFileInPlace,
-} from "../../../../src/system/files/write-in-place.js";
-import { createTempDir, removeTempDir } from "../../../support/harness/temp-dir.js";
+} from "../../../../src/system/files/write-in-place.ts";
+import { createTempDir, removeTempDir } from "../../../support/harness/temp-dir.ts";
 
 test("planInPlaceWrites reserves space first and leaves the complete old or new text after each write", async () => {
   await fc.assert(

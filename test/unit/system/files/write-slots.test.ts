@@ -1,6 +1,6 @@
 import { setImmediate } from "node:timers/promises";
 import { expect, test } from "vitest";
-import { WriteSlots } from "../../../../src/system/files/write-slots.js";
+import { WriteSlots } from "../../../../src/system/files/write-slots.ts";
 
 /** Requests a stalled write for each device, and returns the writes that have started. */
 function startWrites(threads, devices) {

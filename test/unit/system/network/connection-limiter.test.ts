@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { ConnectionLimiter } from "../../../../src/system/network/connection-limiter.js";
+import { ConnectionLimiter } from "../../../../src/system/network/connection-limiter.ts";
 
 /** Creates a limiter with three slots in which lowercase connections can be evicted. */
 function createLimiter() {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { parsePortOrService } from "../../../../src/system/network/port-number.js";
+import { parsePortOrService } from "../../../../src/system/network/port-number.ts";
 
 test.for([
   ["", 0],

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { createServer } from "node:net";
 import { setImmediate as nextLoopIteration } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
-import { probeSocket } from "../../../../src/system/network/probe.js";
+import { probeSocket } from "../../../../src/system/network/probe.ts";
 
 async function listen() {
   const server = createServer((socket) => socket.on("error", () => {}).resume());

@@ -1,9 +1,9 @@
 import { expect, test, vi } from "vitest";
-import { describeSocketHolder } from "../../../../src/system/network/socket-holder.js";
-import * as processes from "../../../../src/system/processes/processes.js";
+import { describeSocketHolder } from "../../../../src/system/network/socket-holder.ts";
+import * as processes from "../../../../src/system/processes/processes.ts";
 
-vi.mock("../../../../src/system/processes/processes.js");
-vi.mock("../../../../src/system/network/socket-table.js", () => ({
+vi.mock("../../../../src/system/processes/processes.ts");
+vi.mock("../../../../src/system/network/socket-table.ts", () => ({
   readSocketInodes: async () => undefined,
 }));
 

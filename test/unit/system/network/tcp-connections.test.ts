@@ -5,7 +5,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import {
   filterConnectionsTo,
   listTcpConnections,
-} from "../../../../src/system/network/tcp-connections.js";
+} from "../../../../src/system/network/tcp-connections.ts";
 
 async function listen() {
   const accepted: Socket[] = [];

@@ -1,6 +1,6 @@
 import { setImmediate } from "node:timers/promises";
 import { expect, test } from "vitest";
-import { BackgroundWriter } from "../../../../src/system/output/background-writer.js";
+import { BackgroundWriter } from "../../../../src/system/output/background-writer.ts";
 
 // log-file.test.ts and snapshot-file.test.ts have the property tests, with short writes and errors.
 

@@ -1,7 +1,7 @@
 import { setImmediate } from "node:timers/promises";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { LogFile } from "../../../../src/system/output/log-file.js";
+import { LogFile } from "../../../../src/system/output/log-file.ts";
 
 const maxQueuedBytes = 40;
 

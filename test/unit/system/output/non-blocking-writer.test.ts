@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import {
   type NonBlockingSink,
   NonBlockingWriter,
-} from "../../../../src/system/output/non-blocking-writer.js";
+} from "../../../../src/system/output/non-blocking-writer.ts";
 
 /** A fake stream that can stall or fail on demand. */
 class FakeStream implements NonBlockingSink {

@@ -2,8 +2,8 @@ import { expect, test } from "vitest";
 import {
   readCgroupHardMemoryLimit,
   readCgroupV1MemoryLimit,
-} from "../../../../src/system/processes/cgroup-memory.js";
-import { tempDir } from "../../../support/temp-dir.js";
+} from "../../../../src/system/processes/cgroup-memory.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 const v1 = { "proc/self/cgroup": "5:cpu,cpuacct:/other\n4:memory:/docker/web\n0::/\n" };
 const rootLimit = { "sys/fs/cgroup/memory/memory.limit_in_bytes": "2048\n" };

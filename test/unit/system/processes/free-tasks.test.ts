@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { countFreeTasks } from "../../../../src/system/processes/free-tasks.js";
-import { tempDir } from "../../../support/temp-dir.js";
+import { countFreeTasks } from "../../../../src/system/processes/free-tasks.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 const status = (user: number, threads: number): string =>
   `Uid:\t${user}\t0\t0\t0\nThreads:\t${threads}\n`;

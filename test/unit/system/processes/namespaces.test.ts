@@ -1,9 +1,9 @@
 import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { expect, onTestFinished, test } from "vitest";
-import { sharesRootDirectory } from "../../../../src/system/processes/namespaces.js";
-import { reportSkip } from "../../../support/system/programs.js";
-import { tempDir } from "../../../support/temp-dir.js";
+import { sharesRootDirectory } from "../../../../src/system/processes/namespaces.ts";
+import { reportSkip } from "../../../support/system/programs.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 const unshareCommand = ["unshare", "-rm", "sh", "-c"] as const;
 const hasTools = "command -v mount && command -v pivot_root";

@@ -1,10 +1,10 @@
 import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { expect, onTestFinished, test } from "vitest";
-import { catchesSignal } from "../../../../src/system/processes/process-group.js";
-import { readProcFileSync } from "../../../../src/system/processes/processes.js";
-import { eventually } from "../../../support/harness/waiting.js";
-import { missingPrograms, reportSkip } from "../../../support/system/programs.js";
+import { catchesSignal } from "../../../../src/system/processes/process-group.ts";
+import { readProcFileSync } from "../../../../src/system/processes/processes.ts";
+import { eventually } from "../../../support/harness/waiting.ts";
+import { missingPrograms, reportSkip } from "../../../support/system/programs.ts";
 
 const canRun = process.platform === "linux" && spawnSync("perl", ["-MPOSIX", "-e0"]).status === 0;
 if (!canRun) reportSkip("needs Linux and perl");

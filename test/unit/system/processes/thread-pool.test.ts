@@ -1,6 +1,6 @@
 import { execFileSync } from "node:child_process";
 import { expect, test } from "vitest";
-import { parseThreadPoolSize } from "../../../../src/system/processes/thread-pool.js";
+import { parseThreadPoolSize } from "../../../../src/system/processes/thread-pool.ts";
 
 const countNewThreads = `
   const count = () => fs.readdirSync("/proc/self/task").length;

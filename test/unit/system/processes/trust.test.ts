@@ -1,8 +1,8 @@
 import { chmodSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { isProtectedPath } from "../../../../src/system/processes/trust.js";
-import { tempDir } from "../../../support/temp-dir.js";
+import { isProtectedPath } from "../../../../src/system/processes/trust.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 test.for([
   { path: "parent/file", parent: 0o755, file: 0o644, isProtected: true },

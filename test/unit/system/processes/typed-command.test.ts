@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { isTypedCommand } from "../../../../src/system/processes/typed-command.js";
+import { isTypedCommand } from "../../../../src/system/processes/typed-command.ts";
 
 const runStart = 1_000;
 

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { isAmbiguousUid } from "../../../../src/system/processes/user-namespace.js";
-import { tempDir } from "../../../support/temp-dir.js";
+import { isAmbiguousUid } from "../../../../src/system/processes/user-namespace.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 const whole = "         0          0 4294967295\n";
 const rootless = "         0       1000          1\n         1     100000      65536\n";

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import {
   computeLargeListLimit,
   countOmittedLines,
-} from "../../../../src/system/subprocess/list-variable.js";
+} from "../../../../src/system/subprocess/list-variable.ts";
 
 const kib = 1024;
 

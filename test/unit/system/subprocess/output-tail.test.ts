@@ -1,6 +1,6 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { OutputTailBuffer } from "../../../../src/system/subprocess/output-tail.js";
+import { OutputTailBuffer } from "../../../../src/system/subprocess/output-tail.ts";
 
 test("keeps the last bytes of the output regardless of how it is split into chunks", async () => {
   await fc.assert(

@@ -2,15 +2,15 @@ import { describe, expect, test } from "vitest";
 import {
   AddressMonitor,
   type AddressMonitorDeps,
-} from "../../../../../src/agent/net/advertise/address-monitor.js";
-import { type Address, formatAddress, formatIp } from "../../../../../src/base/cluster/address.js";
-import { parseIpRange } from "../../../../../src/base/cluster/ip-ranges.js";
-import { balancerTagName, type Member } from "../../../../../src/base/cluster/member.js";
-import { OperatorError } from "../../../../../src/base/errors.js";
-import { parseTestIp } from "../../../../support/agent/loopback-member.js";
-import { address } from "../../../../support/cluster/swim-host.js";
-import { createMember } from "../../../../support/members.js";
-import { RecordedLog } from "../../../../support/recorded-log.js";
+} from "../../../../../src/agent/net/advertise/address-monitor.ts";
+import { type Address, formatAddress, formatIp } from "../../../../../src/base/cluster/address.ts";
+import { parseIpRange } from "../../../../../src/base/cluster/ip-ranges.ts";
+import { balancerTagName, type Member } from "../../../../../src/base/cluster/member.ts";
+import { OperatorError } from "../../../../../src/base/errors.ts";
+import { parseTestIp } from "../../../../support/agent/loopback-member.ts";
+import { address } from "../../../../support/cluster/swim-host.ts";
+import { createMember } from "../../../../support/members.ts";
+import { RecordedLog } from "../../../../support/recorded-log.ts";
 
 interface Host {
   /** The initial address, by default 10.0.0.1:7946. */

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { judgeGuess } from "../../../../../src/agent/net/advertise/guess-verdict.js";
-import { parseTestIp } from "../../../../support/agent/loopback-member.js";
+import { judgeGuess } from "../../../../../src/agent/net/advertise/guess-verdict.ts";
+import { parseTestIp } from "../../../../support/agent/loopback-member.ts";
 
 const [guess, other] = ["10.0.0.1", "10.9.0.1"].map(parseTestIp);
 

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { choosePrimaryIp } from "../../../../../src/agent/net/advertise/primary-address.js";
-import type { HostSubnet } from "../../../../../src/agent/net/sockets/interfaces.js";
-import { formatIp } from "../../../../../src/base/cluster/address.js";
-import { parseTestIp } from "../../../../support/agent/loopback-member.js";
+import { choosePrimaryIp } from "../../../../../src/agent/net/advertise/primary-address.ts";
+import type { HostSubnet } from "../../../../../src/agent/net/sockets/interfaces.ts";
+import { formatIp } from "../../../../../src/base/cluster/address.ts";
+import { parseTestIp } from "../../../../support/agent/loopback-member.ts";
 
 /** Parses a list such as `lo 127.0.0.1/8, eth0 10.0.0.1/24`. */
 function parseSubnets(text: string): HostSubnet[] {

@@ -3,10 +3,10 @@ import {
   findSourceAddressForSeeds,
   type RouteFinder,
   systemRouteFinder,
-} from "../../../../../src/agent/net/advertise/source-address.js";
-import { formatIp, parseIp } from "../../../../../src/base/cluster/address.js";
-import type { Bytes } from "../../../../../src/base/units.js";
-import { requireLoopbackRange } from "../../../../support/harness/loopback.js";
+} from "../../../../../src/agent/net/advertise/source-address.ts";
+import { formatIp, parseIp } from "../../../../../src/base/cluster/address.ts";
+import type { Bytes } from "../../../../../src/base/units.ts";
+import { requireLoopbackRange } from "../../../../support/harness/loopback.ts";
 
 function ip(text: string): Bytes {
   const bytes = parseIp(text);

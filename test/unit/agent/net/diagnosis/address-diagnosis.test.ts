@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { diagnoseAdvertisedAddress } from "../../../../../src/agent/net/diagnosis/address-diagnosis.js";
-import type { Address } from "../../../../../src/base/cluster/address.js";
-import { parseIpRange } from "../../../../../src/base/cluster/ip-ranges.js";
-import { parseTestIp } from "../../../../support/agent/loopback-member.js";
+import { diagnoseAdvertisedAddress } from "../../../../../src/agent/net/diagnosis/address-diagnosis.ts";
+import type { Address } from "../../../../../src/base/cluster/address.ts";
+import { parseIpRange } from "../../../../../src/base/cluster/ip-ranges.ts";
+import { parseTestIp } from "../../../../support/agent/loopback-member.ts";
 
 const subnets = ["127.0.0.1/8", "10.0.0.2/24", "10.0.0.3/24", "172.17.0.2/16"].map(parseIpRange);
 

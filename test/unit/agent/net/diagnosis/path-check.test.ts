@@ -3,16 +3,16 @@ import {
   createAdvertiseAddressCheck,
   diagnoseNetworkPath,
   type NetworkPathDiagnostics,
-} from "../../../../../src/agent/net/diagnosis/path-check.js";
-import type { LogFields, StructuredLogger } from "../../../../../src/base/log.js";
-import { EventHistory } from "../../../../../src/observe/event-history.js";
+} from "../../../../../src/agent/net/diagnosis/path-check.ts";
+import type { LogFields, StructuredLogger } from "../../../../../src/base/log.ts";
+import { EventHistory } from "../../../../../src/observe/event-history.ts";
 import type {
   AddressDiagnosis,
   PathDiagnosis,
   PingOutcome,
-} from "../../../../../src/observe/reachability.js";
-import type { ProbeTimeoutObservation } from "../../../../../src/swim/observation.js";
-import { SerfCluster } from "../../../../support/cluster/serf-cluster.js";
+} from "../../../../../src/observe/reachability.ts";
+import type { ProbeTimeoutObservation } from "../../../../../src/swim/observation.ts";
+import { SerfCluster } from "../../../../support/cluster/serf-cluster.ts";
 
 type Path = Required<PathDiagnosis>;
 

@@ -1,13 +1,13 @@
 import { expect, test, vi } from "vitest";
-import { createConfigFromSettings } from "../../../../../src/agent/config/config.js";
-import { MdnsComponent } from "../../../../../src/agent/net/seeds/mdns-component.js";
-import { address } from "../../../../support/cluster/swim-host.js";
-import { RecordedLog } from "../../../../support/recorded-log.js";
+import { createConfigFromSettings } from "../../../../../src/agent/config/config.ts";
+import { MdnsComponent } from "../../../../../src/agent/net/seeds/mdns-component.ts";
+import { address } from "../../../../support/cluster/swim-host.ts";
+import { RecordedLog } from "../../../../support/recorded-log.ts";
 
 const discovery = vi.hoisted(() => ({ find: vi.fn(async () => []), close: vi.fn() }));
 
 // Mock mDNS so that the test sends no multicast traffic.
-vi.mock("../../../../../src/agent/net/seeds/mdns.js", () => ({
+vi.mock("../../../../../src/agent/net/seeds/mdns.ts", () => ({
   startMdnsDiscovery: async () => discovery,
 }));
 

@@ -1,14 +1,14 @@
 import { describe, expect, test } from "vitest";
-import { createMdnsPeerDiscovery } from "../../../../../src/agent/net/seeds/mdns.js";
+import { createMdnsPeerDiscovery } from "../../../../../src/agent/net/seeds/mdns.ts";
 import {
   createMdnsResponder,
   extractMdnsPeers,
   getMdnsServiceName,
-} from "../../../../../src/agent/net/seeds/mdns-records.js";
-import { formatAddress, parseIp } from "../../../../../src/base/cluster/address.js";
-import type { Bytes } from "../../../../../src/base/units.js";
-import type { DnsRecord, DnsRecordTypeName } from "../../../../../src/dns/records.js";
-import { parseTestIp } from "../../../../support/agent/loopback-member.js";
+} from "../../../../../src/agent/net/seeds/mdns-records.ts";
+import { formatAddress, parseIp } from "../../../../../src/base/cluster/address.ts";
+import type { Bytes } from "../../../../../src/base/units.ts";
+import type { DnsRecord, DnsRecordTypeName } from "../../../../../src/dns/records.ts";
+import { parseTestIp } from "../../../../support/agent/loopback-member.ts";
 
 const service = "_serf_mycl._tcp.local";
 const advertised = { ip: parseTestIp("10.77.0.1"), port: 7_950 };

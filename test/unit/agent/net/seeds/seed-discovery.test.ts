@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { resolveJoinTargets } from "../../../../../src/agent/net/seeds/join-targets.js";
-import { resolveRetryJoinEntry } from "../../../../../src/agent/net/seeds/seed-discovery.js";
-import { formatAddress } from "../../../../../src/base/cluster/address.js";
+import { resolveJoinTargets } from "../../../../../src/agent/net/seeds/join-targets.ts";
+import { resolveRetryJoinEntry } from "../../../../../src/agent/net/seeds/seed-discovery.ts";
+import { formatAddress } from "../../../../../src/base/cluster/address.ts";
 
 async function resolveEntry(entry: string): Promise<string[]> {
   return (await resolveRetryJoinEntry(entry, 7)).map(formatAddress);

@@ -5,18 +5,18 @@ import {
   parseJoinTarget,
   parseSeedIp,
   resolveJoinTargets,
-} from "../../../../../src/agent/net/seeds/join-targets.js";
+} from "../../../../../src/agent/net/seeds/join-targets.ts";
 import {
   resolveAdvertisedAddress,
   resolveAdvertiseFlag,
   resolveBindAddress,
   splitHostPort,
   toLocalDialAddress,
-} from "../../../../../src/agent/net/sockets/addresses.js";
-import { chooseAdvertiseIp } from "../../../../../src/agent/net/sockets/interfaces.js";
-import { formatAddress, formatIp, parseIp } from "../../../../../src/base/cluster/address.js";
-import { isPublicIp } from "../../../../../src/base/cluster/ip-ranges.js";
-import type { Bytes } from "../../../../../src/base/units.js";
+} from "../../../../../src/agent/net/sockets/addresses.ts";
+import { chooseAdvertiseIp } from "../../../../../src/agent/net/sockets/interfaces.ts";
+import { formatAddress, formatIp, parseIp } from "../../../../../src/base/cluster/address.ts";
+import { isPublicIp } from "../../../../../src/base/cluster/ip-ranges.ts";
+import type { Bytes } from "../../../../../src/base/units.ts";
 
 function ip(text: string): Bytes {
   const bytes = parseIp(text);

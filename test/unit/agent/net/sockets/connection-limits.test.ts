@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { computeConnectionLimits } from "../../../../../src/agent/net/sockets/connection-limits.js";
+import { computeConnectionLimits } from "../../../../../src/agent/net/sockets/connection-limits.ts";
 
 test.for([
   { descriptors: Number.POSITIVE_INFINITY, http: 1 },

@@ -2,16 +2,16 @@ import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { Keyring } from "../../../../../src/wire/keyring.js";
+import { Keyring } from "../../../../../src/wire/keyring.ts";
 import {
   type LoopbackMember,
   parseTestIp,
   startMember,
   tcpLimits,
-} from "../../../../support/agent/loopback-member.js";
-import { gossipPort } from "../../../../support/harness/agent-process.js";
-import { freshIp, requireLoopbackRange } from "../../../../support/harness/loopback.js";
-import { eventually } from "../../../../support/harness/waiting.js";
+} from "../../../../support/agent/loopback-member.ts";
+import { gossipPort } from "../../../../support/harness/agent-process.ts";
+import { freshIp, requireLoopbackRange } from "../../../../support/harness/loopback.ts";
+import { eventually } from "../../../../support/harness/waiting.ts";
 
 /** Waits until every member reports the given statuses. */
 async function waitForStatuses(
@@ -110,7 +110,7 @@ describe("SerfDriver network errors", () => {
 
   test("includes the address in the error when the TCP or UDP port is in use", async () => {
     const a = await startMember("a", "127.0.0.1");
-    const { openGossipSockets } = await import("../../../../../src/agent/net/sockets/sockets.js");
+    const { openGossipSockets } = await import("../../../../../src/agent/net/sockets/sockets.ts");
     const { port } = a.address;
     await expect(openGossipSockets(a.address, tcpLimits, a.log)).rejects.toThrow(
       `Failed to start TCP listener on "127.0.0.1" port ${port}: listen tcp 127.0.0.1:${port}: bind: address already in use`,

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { parseHttpAddress } from "../../../../../src/agent/net/sockets/addresses.js";
+import { parseHttpAddress } from "../../../../../src/agent/net/sockets/addresses.ts";
 
 test.for([
   { text: "7380", host: "127.0.0.1", port: 7380 },

@@ -1,8 +1,8 @@
 import { expect, test, vi } from "vitest";
-import { getInterfaceAddresses } from "../../../../../src/agent/net/sockets/interfaces.js";
+import { getInterfaceAddresses } from "../../../../../src/agent/net/sockets/interfaces.ts";
 
 // An interface cannot be created without privileges.
-vi.mock("../../../../../src/system/processes/processes.js", async (importOriginal) => ({
+vi.mock("../../../../../src/system/processes/processes.ts", async (importOriginal) => ({
   ...(await importOriginal()),
   readProcFileSync: () => "Inter-|   Receive\n face |bytes\n    lo: 100\n idle0: 0\n",
 }));

@@ -3,7 +3,7 @@ import {
   DnsLookupSubprocess,
   isNodeBinary,
   lookupHost,
-} from "../../../../../src/agent/net/sockets/lookup.js";
+} from "../../../../../src/agent/net/sockets/lookup.ts";
 
 test("resolves concurrent and repeated lookups in a child process", async () => {
   const lookupProcess = new DnsLookupSubprocess();

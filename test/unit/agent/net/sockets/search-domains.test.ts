@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { expandSearchDomains } from "../../../../../src/agent/net/sockets/search-domains.js";
+import { expandSearchDomains } from "../../../../../src/agent/net/sockets/search-domains.ts";
 
 test.for([
   { resolvConf: "", expected: ["_s._tcp"] },

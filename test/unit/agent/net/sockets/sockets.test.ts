@@ -3,12 +3,12 @@ import {
   closeGossipSockets,
   openGossipSockets,
   retryOnPortConflict,
-} from "../../../../../src/agent/net/sockets/sockets.js";
-import { parseTestIp, tcpLimits } from "../../../../support/agent/loopback-member.js";
-import { freshIp } from "../../../../support/harness/loopback.js";
-import { RecordedLog } from "../../../../support/recorded-log.js";
-import { servicePort } from "../../../../support/system/ports.js";
-import { occupyUdpPorts } from "../../../../support/system/udp-conflicts.js";
+} from "../../../../../src/agent/net/sockets/sockets.ts";
+import { parseTestIp, tcpLimits } from "../../../../support/agent/loopback-member.ts";
+import { freshIp } from "../../../../support/harness/loopback.ts";
+import { RecordedLog } from "../../../../support/recorded-log.ts";
+import { servicePort } from "../../../../support/system/ports.ts";
+import { occupyUdpPorts } from "../../../../support/system/udp-conflicts.ts";
 
 async function open(ip: string, port: number) {
   const sockets = await openGossipSockets(

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { toStableIp } from "../../../../../src/agent/net/sockets/stable-address.js";
-import { formatIp } from "../../../../../src/base/cluster/address.js";
-import { parseTestIp } from "../../../../support/agent/loopback-member.js";
+import { toStableIp } from "../../../../../src/agent/net/sockets/stable-address.ts";
+import { formatIp } from "../../../../../src/base/cluster/address.ts";
+import { parseTestIp } from "../../../../support/agent/loopback-member.ts";
 
 const temporary = "fd00000000000001000000000000abcd 02 40 00 01     eth0";
 

@@ -1,11 +1,11 @@
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { TcpStreamTransport } from "../../../../../src/agent/net/sockets/tcp-streams.js";
-import { parseTestIp, tcpLimits } from "../../../../support/agent/loopback-member.js";
-import { eventually } from "../../../../support/harness/waiting.js";
-import { RecordedLog } from "../../../../support/recorded-log.js";
-import { closedPort } from "../../../../support/system/ports.js";
+import { TcpStreamTransport } from "../../../../../src/agent/net/sockets/tcp-streams.ts";
+import { parseTestIp, tcpLimits } from "../../../../support/agent/loopback-member.ts";
+import { eventually } from "../../../../support/harness/waiting.ts";
+import { RecordedLog } from "../../../../support/recorded-log.ts";
+import { closedPort } from "../../../../support/system/ports.ts";
 
 interface CloseEvent {
   readonly reason: string | undefined;

@@ -1,21 +1,21 @@
 import { expect, test, vi } from "vitest";
-import { systemRouteFinder } from "../../../../../src/agent/net/advertise/source-address.js";
+import { systemRouteFinder } from "../../../../../src/agent/net/advertise/source-address.ts";
 import {
   chooseAdvertiseIp,
   getInterfaceBindIp,
-} from "../../../../../src/agent/net/sockets/interfaces.js";
-import { formatIp } from "../../../../../src/base/cluster/address.js";
-import { parseTestIp } from "../../../../support/agent/loopback-member.js";
+} from "../../../../../src/agent/net/sockets/interfaces.ts";
+import { formatIp } from "../../../../../src/base/cluster/address.ts";
+import { parseTestIp } from "../../../../support/agent/loopback-member.ts";
 
 // A temporary address cannot be created without privileges. As on Linux, it is listed first, and is
 // the source of every route.
-vi.mock("../../../../../src/system/processes/processes.js", async (importOriginal) => ({
+vi.mock("../../../../../src/system/processes/processes.ts", async (importOriginal) => ({
   ...(await importOriginal()),
   readProcFileSync: () =>
     "fd00000000000000000000000000abcd 02 40 00 01     eth0\n" +
     "fd000000000000000000000000000001 02 40 00 80     eth0\n",
 }));
-vi.mock("../../../../../src/system/network/network-interfaces.js", async (importOriginal) => ({
+vi.mock("../../../../../src/system/network/network-interfaces.ts", async (importOriginal) => ({
   ...(await importOriginal()),
   readInterfaces: () => ({ eth0: [{ address: "fd00::abcd" }, { address: "fd00::1" }] }),
 }));

@@ -2,11 +2,11 @@ import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
-import { UdpSocket } from "../../../../../src/agent/net/sockets/sockets.js";
-import { type Address, formatAddress, formatIp } from "../../../../../src/base/cluster/address.js";
-import { parseTestIp } from "../../../../support/agent/loopback-member.js";
-import { eventually } from "../../../../support/harness/waiting.js";
-import { RecordedLog } from "../../../../support/recorded-log.js";
+import { UdpSocket } from "../../../../../src/agent/net/sockets/sockets.ts";
+import { type Address, formatAddress, formatIp } from "../../../../../src/base/cluster/address.ts";
+import { parseTestIp } from "../../../../support/agent/loopback-member.ts";
+import { eventually } from "../../../../support/harness/waiting.ts";
+import { RecordedLog } from "../../../../support/recorded-log.ts";
 
 interface Received {
   readonly from: Address;

@@ -1,14 +1,14 @@
 import { createSocket, type RemoteInfo } from "node:dgram";
 import { once } from "node:events";
 import { expect, onTestFinished, test } from "vitest";
-import { bindUdp } from "../../../../../src/agent/net/sockets/sockets.js";
-import { listUdpDestinations } from "../../../../../src/agent/net/sockets/udp-destinations.js";
+import { bindUdp } from "../../../../../src/agent/net/sockets/sockets.ts";
+import { listUdpDestinations } from "../../../../../src/agent/net/sockets/udp-destinations.ts";
 import {
   type WildcardUdpDeps,
   WildcardUdpListener,
-} from "../../../../../src/agent/net/sockets/wildcard-udp.js";
-import { scheduleTimeout } from "../../../../../src/system/timers.js";
-import { freshIp, requireLoopbackRange } from "../../../../support/harness/loopback.js";
+} from "../../../../../src/agent/net/sockets/wildcard-udp.ts";
+import { scheduleTimeout } from "../../../../../src/system/timers.ts";
+import { freshIp, requireLoopbackRange } from "../../../../support/harness/loopback.ts";
 
 function createDeps(listAddresses: WildcardUdpDeps["listAddresses"]): WildcardUdpDeps {
   return {

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
-import { GossipSourceFilter } from "../../../../../src/agent/net/trust/gossip-source-filter.js";
-import { parseIp } from "../../../../../src/base/cluster/address.js";
-import { minutes } from "../../../../../src/base/units.js";
-import { createMember } from "../../../../support/members.js";
-import { RecordedLog } from "../../../../support/recorded-log.js";
+import { GossipSourceFilter } from "../../../../../src/agent/net/trust/gossip-source-filter.ts";
+import { parseIp } from "../../../../../src/base/cluster/address.ts";
+import { minutes } from "../../../../../src/base/units.ts";
+import { createMember } from "../../../../support/members.ts";
+import { RecordedLog } from "../../../../support/recorded-log.ts";
 
 const at = (ip: string) => ({ ip: parseIp(ip), port: 7_946 });
 const stranger = at("203.0.113.9");

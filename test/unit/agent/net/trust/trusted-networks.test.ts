@@ -3,8 +3,8 @@ import {
   checkConfiguredAddresses,
   createGossipTrustMatcher,
   createTrustMatcher,
-} from "../../../../../src/agent/net/trust/trusted-networks.js";
-import { parseIp } from "../../../../../src/base/cluster/address.js";
+} from "../../../../../src/agent/net/trust/trusted-networks.ts";
+import { parseIp } from "../../../../../src/base/cluster/address.ts";
 
 const keyless = {
   encryptKey: "",

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
-import { memberEvent, query, userEvent } from "../../../../support/handlers/handler-events.js";
-import { createManualHub, VirtualHub } from "../../../../support/handlers/virtual-hub.js";
-import { createMember } from "../../../../support/members.js";
+import { memberEvent, query, userEvent } from "../../../../support/handlers/handler-events.ts";
+import { createManualHub, VirtualHub } from "../../../../support/handlers/virtual-hub.ts";
+import { createMember } from "../../../../support/members.ts";
 
 /** `join a:1` is a join of the member `a` at the address 10.0.0.1, and `user x` a user event. */
 function parseStep(step: string) {

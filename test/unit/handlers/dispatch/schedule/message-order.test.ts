@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { change, query, userEvent } from "../../../../support/handlers/handler-events.js";
-import { createManualHub, VirtualHub } from "../../../../support/handlers/virtual-hub.js";
+import { change, query, userEvent } from "../../../../support/handlers/handler-events.ts";
+import { createManualHub, VirtualHub } from "../../../../support/handlers/virtual-hub.ts";
 
 describe("a user event", () => {
   test("waits for an older one in another script", async () => {

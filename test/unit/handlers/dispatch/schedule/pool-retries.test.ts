@@ -4,7 +4,7 @@ import {
   poolServer,
   poolServers,
   VirtualHub,
-} from "../../../../support/handlers/virtual-hub.js";
+} from "../../../../support/handlers/virtual-hub.ts";
 
 const [a, b] = [poolServer("a"), poolServer("b")];
 

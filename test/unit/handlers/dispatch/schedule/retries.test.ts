@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { change, query, userEvent } from "../../../../support/handlers/handler-events.js";
+import { change, query, userEvent } from "../../../../support/handlers/handler-events.ts";
 import {
   atVersion,
   createManualHub,
@@ -8,7 +8,7 @@ import {
   poolServer,
   poolServers,
   VirtualHub,
-} from "../../../../support/handlers/virtual-hub.js";
+} from "../../../../support/handlers/virtual-hub.ts";
 
 const [a, b, c, d] = ["a", "b", "c", "d"].map((name) => poolServer(name));
 

@@ -5,10 +5,10 @@ import {
   memberEvent,
   query,
   userEvent,
-} from "../../../../support/handlers/handler-events.js";
-import { createManualHub, VirtualHub } from "../../../../support/handlers/virtual-hub.js";
-import { createMember } from "../../../../support/members.js";
-import { sampleSize } from "../../../../support/seeds.js";
+} from "../../../../support/handlers/handler-events.ts";
+import { createManualHub, VirtualHub } from "../../../../support/handlers/virtual-hub.ts";
+import { createMember } from "../../../../support/members.ts";
+import { sampleSize } from "../../../../support/seeds.ts";
 
 /* The order, the waits and their limits are checked in ../contract.test.ts. */
 

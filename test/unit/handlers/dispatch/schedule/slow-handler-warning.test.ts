@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { change, userEvent } from "../../../../support/handlers/handler-events.js";
-import { createManualHub, VirtualHub } from "../../../../support/handlers/virtual-hub.js";
+import { change, userEvent } from "../../../../support/handlers/handler-events.ts";
+import { createManualHub, VirtualHub } from "../../../../support/handlers/virtual-hub.ts";
 
 const warning = expect.stringMatching(
   /^WARN handler is slow.*"background:".*"slow":"slow","next":"next"/,

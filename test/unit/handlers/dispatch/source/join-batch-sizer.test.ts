@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
-import { JoinBatchSizer } from "../../../../../src/handlers/dispatch/source/join-batch-sizer.js";
+import { JoinBatchSizer } from "../../../../../src/handlers/dispatch/source/join-batch-sizer.ts";
 import {
   createManualPool,
   poolServer,
   poolServers,
-} from "../../../../support/handlers/virtual-hub.js";
+} from "../../../../support/handlers/virtual-hub.ts";
 
 const handler = {};
 

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
-import { change, userEvent } from "../../../../support/handlers/handler-events.js";
-import { createManualHub, VirtualHub } from "../../../../support/handlers/virtual-hub.js";
-import { createMember } from "../../../../support/members.js";
+import { change, userEvent } from "../../../../support/handlers/handler-events.ts";
+import { createManualHub, VirtualHub } from "../../../../support/handlers/virtual-hub.ts";
+import { createMember } from "../../../../support/members.ts";
 
 describe("a state handler", () => {
   async function setMembers(site, ...names) {

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { userEvent } from "../../../../support/handlers/handler-events.js";
+import { userEvent } from "../../../../support/handlers/handler-events.ts";
 import {
   atVersion,
   createManualPool,
@@ -7,7 +7,7 @@ import {
   poolServer,
   poolServers,
   VirtualHub,
-} from "../../../../support/handlers/virtual-hub.js";
+} from "../../../../support/handlers/virtual-hub.ts";
 
 const [a, b] = [poolServer("a"), poolServer("b")];
 

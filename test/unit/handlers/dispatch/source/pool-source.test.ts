@@ -4,8 +4,8 @@ import {
   poolServers,
   poolServer as server,
   VirtualHub,
-} from "../../../../support/handlers/virtual-hub.js";
-import { createMember } from "../../../../support/members.js";
+} from "../../../../support/handlers/virtual-hub.ts";
+import { createMember } from "../../../../support/members.ts";
 
 const addAndRemove = ["member-join=add", "member-leave=remove"];
 

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
-import { parseFirstShellCommand } from "../../../../../src/base/text/shell-words.js";
-import { matchesSelector, parseSelector } from "../../../../../src/rotation/model/selector.js";
-import { memberEvent } from "../../../../support/handlers/handler-events.js";
-import { VirtualHub } from "../../../../support/handlers/virtual-hub.js";
-import { createMember } from "../../../../support/members.js";
+import { parseFirstShellCommand } from "../../../../../src/base/text/shell-words.ts";
+import { matchesSelector, parseSelector } from "../../../../../src/rotation/model/selector.ts";
+import { memberEvent } from "../../../../support/handlers/handler-events.ts";
+import { VirtualHub } from "../../../../support/handlers/virtual-hub.ts";
+import { createMember } from "../../../../support/members.ts";
 
 const web = { role: "web", port: "80" };
 

@@ -1,13 +1,13 @@
 import { describe, expect, test } from "vitest";
-import { change, query, userEvent } from "../../../../support/handlers/handler-events.js";
+import { change, query, userEvent } from "../../../../support/handlers/handler-events.ts";
 import {
   atVersion,
   createManualPool,
   createPool,
   poolServer,
   VirtualHub,
-} from "../../../../support/handlers/virtual-hub.js";
-import { createMember } from "../../../../support/members.js";
+} from "../../../../support/handlers/virtual-hub.ts";
+import { createMember } from "../../../../support/members.ts";
 
 const [a, b, c] = [poolServer("a"), poolServer("b"), poolServer("c")];
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { createPool, poolServers, VirtualHub } from "../../../../support/handlers/virtual-hub.js";
+import { createPool, poolServers, VirtualHub } from "../../../../support/handlers/virtual-hub.ts";
 
 /** Makes the script fail for the lists that `isRejected` selects, and records what it gets. */
 function recordLists(site, isRejected = () => true) {

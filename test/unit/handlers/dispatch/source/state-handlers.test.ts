@@ -1,10 +1,10 @@
 import { describe, expect, test, vi } from "vitest";
-import type { Member } from "../../../../../src/base/cluster/member.js";
-import { parseStateHandlerSpec } from "../../../../../src/handlers/dispatch/handler-spec.js";
-import { createTestHub } from "../../../../support/handlers/handler-scripts.js";
-import { VirtualHub } from "../../../../support/handlers/virtual-hub.js";
-import { eventually } from "../../../../support/harness/waiting.js";
-import { createMember } from "../../../../support/members.js";
+import type { Member } from "../../../../../src/base/cluster/member.ts";
+import { parseStateHandlerSpec } from "../../../../../src/handlers/dispatch/handler-spec.ts";
+import { createTestHub } from "../../../../support/handlers/handler-scripts.ts";
+import { VirtualHub } from "../../../../support/handlers/virtual-hub.ts";
+import { eventually } from "../../../../support/harness/waiting.ts";
+import { createMember } from "../../../../support/members.ts";
 
 describe("parseStateHandlerSpec", () => {
   test.for([

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { createPool, poolServer, VirtualHub } from "../../../../support/handlers/virtual-hub.js";
+import { createPool, poolServer, VirtualHub } from "../../../../support/handlers/virtual-hub.ts";
 
 const [a, b, c] = [poolServer("a"), poolServer("b"), poolServer("c")];
 

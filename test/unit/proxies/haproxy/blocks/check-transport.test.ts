@@ -1,13 +1,13 @@
 import { createServer as createHttp } from "node:http";
 import { createServer as createTcp } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { parseCheckTransport } from "../../../../../src/proxies/haproxy/blocks/check-transport.js";
+import { parseCheckTransport } from "../../../../../src/proxies/haproxy/blocks/check-transport.ts";
 import {
   connectOnlyTransport,
   type HealthCheckTransport,
   plainTcpTransport,
   runHealthCheck,
-} from "../../../../../src/rotation/health-check.js";
+} from "../../../../../src/rotation/health-check.ts";
 
 const tls = (name?: string): HealthCheckTransport => ({ ...plainTcpTransport, tls: { name } });
 

@@ -1,23 +1,23 @@
 import { describe, expect, test } from "vitest";
-import { listStaticServers } from "../../../../../src/proxies/haproxy/blocks/block-entries.js";
-import { detectPoolTransport } from "../../../../../src/proxies/haproxy/blocks/check-transport.js";
-import { stripRuntimeSettingsFromConfig } from "../../../../../src/proxies/haproxy/blocks/config-shape.js";
-import { renderPoolBlock } from "../../../../../src/proxies/haproxy/blocks/pool-block.js";
-import { getPoolServerDefaults } from "../../../../../src/proxies/haproxy/config/declared-servers.js";
+import { listStaticServers } from "../../../../../src/proxies/haproxy/blocks/block-entries.ts";
+import { detectPoolTransport } from "../../../../../src/proxies/haproxy/blocks/check-transport.ts";
+import { stripRuntimeSettingsFromConfig } from "../../../../../src/proxies/haproxy/blocks/config-shape.ts";
+import { renderPoolBlock } from "../../../../../src/proxies/haproxy/blocks/pool-block.ts";
+import { getPoolServerDefaults } from "../../../../../src/proxies/haproxy/config/declared-servers.ts";
 import {
   ParsedHaproxyConfig,
   type PoolLocation,
-} from "../../../../../src/proxies/haproxy/config/parsed-config.js";
-import type { ServerLineMode } from "../../../../../src/proxies/haproxy/config/server-lines.js";
-import { PoolScaler } from "../../../../../src/proxies/shared/pool-scaler.js";
+} from "../../../../../src/proxies/haproxy/config/parsed-config.ts";
+import type { ServerLineMode } from "../../../../../src/proxies/haproxy/config/server-lines.ts";
+import { PoolScaler } from "../../../../../src/proxies/shared/pool-scaler.ts";
 import {
   connectOnlyTransport,
   plainTcpTransport,
-} from "../../../../../src/rotation/health-check.js";
-import type { DesiredServer } from "../../../../../src/rotation/model/desired-state.js";
-import type { LiveServer } from "../../../../../src/rotation/model/live-state.js";
-import { createMemoryStore, sampleBalancer } from "../../../../support/lb/samples.js";
-import { createDesiredServer } from "../../../../support/members.js";
+} from "../../../../../src/rotation/health-check.ts";
+import type { DesiredServer } from "../../../../../src/rotation/model/desired-state.ts";
+import type { LiveServer } from "../../../../../src/rotation/model/live-state.ts";
+import { createMemoryStore, sampleBalancer } from "../../../../support/lb/samples.ts";
+import { createDesiredServer } from "../../../../support/members.ts";
 
 const modes = ["slots", "dynamic", "named"] as const;
 

@@ -1,13 +1,13 @@
 import { expect, test } from "vitest";
-import { renderPoolBlock } from "../../../../../src/proxies/haproxy/blocks/pool-block.js";
-import { ParsedHaproxyConfig } from "../../../../../src/proxies/haproxy/config/parsed-config.js";
-import type { ServerLineMode } from "../../../../../src/proxies/haproxy/config/server-lines.js";
-import { PoolScaler } from "../../../../../src/proxies/shared/pool-scaler.js";
+import { renderPoolBlock } from "../../../../../src/proxies/haproxy/blocks/pool-block.ts";
+import { ParsedHaproxyConfig } from "../../../../../src/proxies/haproxy/config/parsed-config.ts";
+import type { ServerLineMode } from "../../../../../src/proxies/haproxy/config/server-lines.ts";
+import { PoolScaler } from "../../../../../src/proxies/shared/pool-scaler.ts";
 import {
   createMemoryStore,
   sampleBalancer,
   sampleDesiredState,
-} from "../../../../support/lb/samples.js";
+} from "../../../../support/lb/samples.ts";
 
 /**
  * Returns the options and comment of the first server line that is rendered for a backend with

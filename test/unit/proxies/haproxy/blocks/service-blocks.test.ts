@@ -1,13 +1,13 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { findManagedBlocks } from "../../../../../src/proxies/blocks/marker.js";
-import { openProxyDriver } from "../../../../../src/proxies/file-balancer.js";
-import { decodeLbConfig } from "../../../../../src/rotation/config/config-file.js";
-import type { DesiredState } from "../../../../../src/rotation/model/desired-state.js";
-import { createFailedObservation } from "../../../../../src/rotation/model/live-state.js";
-import { RecordedLog } from "../../../../support/recorded-log.js";
-import { tempDir } from "../../../../support/temp-dir.js";
+import { findManagedBlocks } from "../../../../../src/proxies/blocks/marker.ts";
+import { openProxyDriver } from "../../../../../src/proxies/file-balancer.ts";
+import { decodeLbConfig } from "../../../../../src/rotation/config/config-file.ts";
+import type { DesiredState } from "../../../../../src/rotation/model/desired-state.ts";
+import { createFailedObservation } from "../../../../../src/rotation/model/live-state.ts";
+import { RecordedLog } from "../../../../support/recorded-log.ts";
+import { tempDir } from "../../../../support/temp-dir.ts";
 
 const block = (name: string, ...lines: string[]): string =>
   [`# gossipd begin ${name}`, ...lines, `# gossipd end ${name}`].join("\n");

@@ -1,19 +1,19 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { getServerKey } from "../../../../../src/base/cluster/pool-handlers.js";
+import { getServerKey } from "../../../../../src/base/cluster/pool-handlers.ts";
 import {
   assignSlots,
   findNodesWithoutSlot,
   type SlotAssignmentRequest,
-} from "../../../../../src/proxies/haproxy/blocks/slots.js";
+} from "../../../../../src/proxies/haproxy/blocks/slots.ts";
 import {
   parseServerLines,
   renderServerLine,
   type ServerLine,
-} from "../../../../../src/proxies/haproxy/config/server-lines.js";
-import type { AdminState } from "../../../../../src/rotation/model/desired-state.js";
-import type { LiveServer } from "../../../../../src/rotation/model/live-state.js";
-import { parseDesiredServer } from "../../../../support/members.js";
+} from "../../../../../src/proxies/haproxy/config/server-lines.ts";
+import type { AdminState } from "../../../../../src/rotation/model/desired-state.ts";
+import type { LiveServer } from "../../../../../src/rotation/model/live-state.ts";
+import { parseDesiredServer } from "../../../../support/members.ts";
 
 /** Parses a live server such as `s01 10.0.0.1 ready 3` (name, IP, state, in use). */
 function liveServer(text: string): LiveServer {

@@ -1,11 +1,11 @@
 import { describe, expect, test } from "vitest";
-import { OperatorError } from "../../../../../src/base/errors.js";
-import { listDeclaredServers } from "../../../../../src/proxies/haproxy/config/declared-servers.js";
+import { OperatorError } from "../../../../../src/base/errors.ts";
+import { listDeclaredServers } from "../../../../../src/proxies/haproxy/config/declared-servers.ts";
 import {
   findEffectiveDirective,
   ParsedHaproxyConfig,
-} from "../../../../../src/proxies/haproxy/config/parsed-config.js";
-import { tokenizeHaproxyLine } from "../../../../../src/proxies/haproxy/config/tokenizer.js";
+} from "../../../../../src/proxies/haproxy/config/parsed-config.ts";
+import { tokenizeHaproxyLine } from "../../../../../src/proxies/haproxy/config/tokenizer.ts";
 
 describe("tokenizeHaproxyLine", () => {
   const variables = { HOST: "10.0.0.1", EMPTY: "", LIST: "ssl check" };

@@ -1,8 +1,8 @@
 import { hostname } from "node:os";
 import { expect, test } from "vitest";
-import { ParsedHaproxyConfig } from "../../../../../src/proxies/haproxy/config/parsed-config.js";
-import { listReloadLosses } from "../../../../../src/proxies/haproxy/config/reload-losses.js";
-import { StickTableMonitor } from "../../../../../src/proxies/haproxy/runtime/stick-table-monitor.js";
+import { ParsedHaproxyConfig } from "../../../../../src/proxies/haproxy/config/parsed-config.ts";
+import { listReloadLosses } from "../../../../../src/proxies/haproxy/config/reload-losses.ts";
+import { StickTableMonitor } from "../../../../../src/proxies/haproxy/runtime/stick-table-monitor.ts";
 
 function summarize(text: string, flags: string[] = []): string[] {
   const config = new ParsedHaproxyConfig(text, { variables: {} });

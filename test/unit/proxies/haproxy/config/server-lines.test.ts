@@ -1,6 +1,6 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { getServerKey } from "../../../../../src/base/cluster/pool-handlers.js";
+import { getServerKey } from "../../../../../src/base/cluster/pool-handlers.ts";
 import {
   buildNamedServerLines,
   generatedServerNamePattern,
@@ -9,8 +9,8 @@ import {
   renderServerLine,
   type ServerLine,
   stripRuntimeSettingsFromServerLine,
-} from "../../../../../src/proxies/haproxy/config/server-lines.js";
-import type { DesiredServer } from "../../../../../src/rotation/model/desired-state.js";
+} from "../../../../../src/proxies/haproxy/config/server-lines.ts";
+import type { DesiredServer } from "../../../../../src/rotation/model/desired-state.ts";
 
 const web1: ServerLine = {
   name: "s01",

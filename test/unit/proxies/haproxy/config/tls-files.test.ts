@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { listTlsFiles } from "../../../../../src/proxies/haproxy/config/tls-files.js";
-import { tempDir } from "../../../../support/temp-dir.js";
+import { listTlsFiles } from "../../../../../src/proxies/haproxy/config/tls-files.ts";
+import { tempDir } from "../../../../support/temp-dir.ts";
 
 test.for([
   ["frontend a\nbind :443 ssl crt DIR/a.pem", ["DIR/a.pem", "DIR/a.pem.key"]],

@@ -3,7 +3,7 @@ import {
   buildDebianCommandLine,
   parseEnvironmentFile,
   parseHaproxyArgs,
-} from "../../../../../src/proxies/haproxy/process/command-line.js";
+} from "../../../../../src/proxies/haproxy/process/command-line.ts";
 
 test.for([
   {

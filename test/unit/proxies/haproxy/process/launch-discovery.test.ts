@@ -6,8 +6,8 @@ import { expect, onTestFinished, test } from "vitest";
 import {
   findHaproxyLaunchInfo,
   selectVariables,
-} from "../../../../../src/proxies/haproxy/process/launch-discovery.js";
-import { tempDir } from "../../../../support/temp-dir.js";
+} from "../../../../../src/proxies/haproxy/process/launch-discovery.ts";
+import { tempDir } from "../../../../support/temp-dir.ts";
 
 /** Spawns an idle process that looks like HAProxy started with `args`. */
 async function spawnFakeHaproxy(directory: string, ...args: readonly string[]): Promise<number> {

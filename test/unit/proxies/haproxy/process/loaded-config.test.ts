@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
-import { ParsedHaproxyConfig } from "../../../../../src/proxies/haproxy/config/parsed-config.js";
+import { ParsedHaproxyConfig } from "../../../../../src/proxies/haproxy/config/parsed-config.ts";
 import {
   LoadedConfigTracker,
   parseLoadTime,
-} from "../../../../../src/proxies/haproxy/process/loaded-config.js";
-import { createMemoryStore } from "../../../../support/lb/samples.js";
+} from "../../../../../src/proxies/haproxy/process/loaded-config.ts";
+import { createMemoryStore } from "../../../../support/lb/samples.ts";
 
 /** Creates a tracker for which a config's structure is its first line. */
 function createTracker(): LoadedConfigTracker {

@@ -1,13 +1,13 @@
 import { describe, expect, test } from "vitest";
-import { CliOldWorker } from "../../../../../src/proxies/haproxy/process/old-worker-cli.js";
-import { inferPoolServers } from "../../../../../src/proxies/haproxy/process/old-workers.js";
-import type { HaproxyServer } from "../../../../../src/proxies/haproxy/runtime/live-server.js";
+import { CliOldWorker } from "../../../../../src/proxies/haproxy/process/old-worker-cli.ts";
+import { inferPoolServers } from "../../../../../src/proxies/haproxy/process/old-workers.ts";
+import type { HaproxyServer } from "../../../../../src/proxies/haproxy/runtime/live-server.ts";
 import {
   parseShowProc,
   type RuntimeSocket,
-} from "../../../../../src/proxies/haproxy/runtime/sockets.js";
-import { decodeLbConfig } from "../../../../../src/rotation/config/config-file.js";
-import { endDrain } from "../../../../../src/rotation/old-workers/old-worker.js";
+} from "../../../../../src/proxies/haproxy/runtime/sockets.ts";
+import { decodeLbConfig } from "../../../../../src/rotation/config/config-file.ts";
+import { endDrain } from "../../../../../src/rotation/old-workers/old-worker.ts";
 
 const address = { ip: "10.0.0.1", port: 5432 };
 

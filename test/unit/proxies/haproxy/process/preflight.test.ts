@@ -7,14 +7,14 @@ import {
   parseBindAddresses,
   rejectBindChanges,
   verifyNewBindsAvailable,
-} from "../../../../../src/proxies/haproxy/config/binds.js";
-import { ParsedHaproxyConfig } from "../../../../../src/proxies/haproxy/config/parsed-config.js";
+} from "../../../../../src/proxies/haproxy/config/binds.ts";
+import { ParsedHaproxyConfig } from "../../../../../src/proxies/haproxy/config/parsed-config.ts";
 import {
   checkFileDescriptorLimit,
   estimateFileDescriptors,
-} from "../../../../../src/proxies/haproxy/process/config-validation.js";
-import { summarizeHaproxyAlerts } from "../../../../../src/proxies/haproxy/runtime/responses.js";
-import { eventually } from "../../../../support/harness/waiting.js";
+} from "../../../../../src/proxies/haproxy/process/config-validation.ts";
+import { summarizeHaproxyAlerts } from "../../../../../src/proxies/haproxy/runtime/responses.ts";
+import { eventually } from "../../../../support/harness/waiting.ts";
 
 const file = "/etc/haproxy/haproxy.cfg";
 const withBinds = (...binds: string[]): ParsedHaproxyConfig =>

@@ -1,7 +1,7 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { expect, onTestFinished, test } from "vitest";
-import { reloadHaproxy } from "../../../../../src/proxies/haproxy/process/reloader.js";
+import { reloadHaproxy } from "../../../../../src/proxies/haproxy/process/reloader.ts";
 
 test("delays SIGUSR2 while the master process is ignoring that signal, as it does after a failed reload", async () => {
   const master = spawn("sh", ["-c", "trap '' USR2; echo; sleep 0.3; trap - USR2; exec sleep 10"]);

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
-import { listDeclaredServers } from "../../../../../src/proxies/haproxy/config/declared-servers.js";
-import { ParsedHaproxyConfig } from "../../../../../src/proxies/haproxy/config/parsed-config.js";
-import { filterServerStates } from "../../../../../src/proxies/haproxy/process/server-state-file.js";
-import type { AdminState } from "../../../../../src/rotation/model/desired-state.js";
+import { listDeclaredServers } from "../../../../../src/proxies/haproxy/config/declared-servers.ts";
+import { ParsedHaproxyConfig } from "../../../../../src/proxies/haproxy/config/parsed-config.ts";
+import { filterServerStates } from "../../../../../src/proxies/haproxy/process/server-state-file.ts";
+import type { AdminState } from "../../../../../src/rotation/model/desired-state.ts";
 
 /** The column header of HAProxy 2.6. */
 const header =

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { applyRuntimeSteps } from "../../../../../src/proxies/haproxy/runtime/executor.js";
-import type { RuntimeStep } from "../../../../../src/rotation/model/live-state.js";
+import { applyRuntimeSteps } from "../../../../../src/proxies/haproxy/runtime/executor.ts";
+import type { RuntimeStep } from "../../../../../src/rotation/model/live-state.ts";
 
 const step = (name: string, ...commands: string[]): RuntimeStep => ({
   description: name,

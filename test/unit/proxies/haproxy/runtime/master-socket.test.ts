@@ -1,8 +1,8 @@
 import { createServer, type Socket } from "node:net";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { MasterSocket, parseShowProc } from "../../../../../src/proxies/haproxy/runtime/sockets.js";
-import { tempDir } from "../../../../support/temp-dir.js";
+import { MasterSocket, parseShowProc } from "../../../../../src/proxies/haproxy/runtime/sockets.ts";
+import { tempDir } from "../../../../support/temp-dir.ts";
 
 /** Output of `show proc` captured from HAProxy 2.6.12, with its original whitespace. */
 const showProcOutput = `#<PID>          <type>          <reloads>       <uptime>        <version>      

@@ -1,19 +1,19 @@
 import { describe, expect, test } from "vitest";
-import { ParsedHaproxyConfig } from "../../../../../src/proxies/haproxy/config/parsed-config.js";
-import { parseServerLines } from "../../../../../src/proxies/haproxy/config/server-lines.js";
+import { ParsedHaproxyConfig } from "../../../../../src/proxies/haproxy/config/parsed-config.ts";
+import { parseServerLines } from "../../../../../src/proxies/haproxy/config/server-lines.ts";
 import {
   type HaproxyPoolLayout,
   observeHaproxy,
-} from "../../../../../src/proxies/haproxy/runtime/observe.js";
+} from "../../../../../src/proxies/haproxy/runtime/observe.ts";
 import {
   buildPoolLayouts,
   listRetiredLayouts,
-} from "../../../../../src/proxies/haproxy/runtime/pool-layout.js";
-import { PoolReader } from "../../../../../src/proxies/haproxy/runtime/pool-reader.js";
-import { parseStatRows } from "../../../../../src/proxies/haproxy/runtime/responses.js";
-import type { BalancerConfig } from "../../../../../src/rotation/config/config.js";
-import { servicePoolPrefix } from "../../../../../src/rotation/config/service-pools.js";
-import { formatBlock } from "../../../../support/lb/haproxy-driver.js";
+} from "../../../../../src/proxies/haproxy/runtime/pool-layout.ts";
+import { PoolReader } from "../../../../../src/proxies/haproxy/runtime/pool-reader.ts";
+import { parseStatRows } from "../../../../../src/proxies/haproxy/runtime/responses.ts";
+import type { BalancerConfig } from "../../../../../src/rotation/config/config.ts";
+import { servicePoolPrefix } from "../../../../../src/rotation/config/service-pools.ts";
+import { formatBlock } from "../../../../support/lb/haproxy-driver.ts";
 
 const info =
   "Name: HAProxy\nVersion: 2.6.12\nPid: 17500\nUptime_sec: 3\nStart_time_sec: 1795294210";

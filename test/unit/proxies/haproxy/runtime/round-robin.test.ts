@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { addRequeueCommands } from "../../../../../src/proxies/haproxy/runtime/round-robin.js";
+import { addRequeueCommands } from "../../../../../src/proxies/haproxy/runtime/round-robin.ts";
 
 function createSlot(name, live = {}, weight = 100) {
   const defaults = { name, state: "ready", unchangedFor: 5_000, unusedFor: Infinity };

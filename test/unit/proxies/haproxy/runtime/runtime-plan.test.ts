@@ -1,31 +1,31 @@
 import { join } from "node:path";
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { getServerKey } from "../../../../../src/base/cluster/pool-handlers.js";
-import { openProxyDriver } from "../../../../../src/proxies/file-balancer.js";
-import { assignSlots } from "../../../../../src/proxies/haproxy/blocks/slots.js";
+import { getServerKey } from "../../../../../src/base/cluster/pool-handlers.ts";
+import { openProxyDriver } from "../../../../../src/proxies/file-balancer.ts";
+import { assignSlots } from "../../../../../src/proxies/haproxy/blocks/slots.ts";
 import {
   buildNamedServerLines,
   parseServerLines,
   type ServerLine,
-} from "../../../../../src/proxies/haproxy/config/server-lines.js";
+} from "../../../../../src/proxies/haproxy/config/server-lines.ts";
 import {
   type DrainStartTimes,
   planRuntimeUpdates,
-} from "../../../../../src/proxies/haproxy/runtime/runtime-plan.js";
-import type { PoolPlanInput } from "../../../../../src/proxies/haproxy/runtime/server-slots.js";
-import { readLbConfig } from "../../../../../src/rotation/config/config-file.js";
-import type { AdminState, DesiredServer } from "../../../../../src/rotation/model/desired-state.js";
+} from "../../../../../src/proxies/haproxy/runtime/runtime-plan.ts";
+import type { PoolPlanInput } from "../../../../../src/proxies/haproxy/runtime/server-slots.ts";
+import { readLbConfig } from "../../../../../src/rotation/config/config-file.ts";
+import type { AdminState, DesiredServer } from "../../../../../src/rotation/model/desired-state.ts";
 import {
   createFailedObservation,
   type LiveServer,
-} from "../../../../../src/rotation/model/live-state.js";
-import { HaproxyModel } from "../../../../support/lb/haproxy-model.js";
-import { createMemoryStore, sampleDesiredState } from "../../../../support/lb/samples.js";
-import { parseDesiredServer } from "../../../../support/members.js";
-import { RecordedLog } from "../../../../support/recorded-log.js";
-import { sampleSize } from "../../../../support/seeds.js";
-import { tempDir } from "../../../../support/temp-dir.js";
+} from "../../../../../src/rotation/model/live-state.ts";
+import { HaproxyModel } from "../../../../support/lb/haproxy-model.ts";
+import { createMemoryStore, sampleDesiredState } from "../../../../support/lb/samples.ts";
+import { parseDesiredServer } from "../../../../support/members.ts";
+import { RecordedLog } from "../../../../support/recorded-log.ts";
+import { sampleSize } from "../../../../support/seeds.ts";
+import { tempDir } from "../../../../support/temp-dir.ts";
 
 /** Parses a live server such as `s01 10.0.0.1 ready 3 1` (name, IP, state, in use, idle). */
 function liveServer(text: string): LiveServer {

@@ -3,9 +3,9 @@ import { rmSync } from "node:fs";
 import { createServer, type Server, Socket } from "node:net";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { InvariantError, OperatorError } from "../../../../../src/base/errors.js";
-import { RuntimeSocket } from "../../../../../src/proxies/haproxy/runtime/sockets.js";
-import { tempDir } from "../../../../support/temp-dir.js";
+import { InvariantError, OperatorError } from "../../../../../src/base/errors.ts";
+import { RuntimeSocket } from "../../../../../src/proxies/haproxy/runtime/sockets.ts";
+import { tempDir } from "../../../../support/temp-dir.ts";
 
 function createSocketPath(): string {
   const directory = tempDir();

@@ -1,18 +1,18 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { listDeclaredServers } from "../../../../../src/proxies/haproxy/config/declared-servers.js";
-import { ParsedHaproxyConfig } from "../../../../../src/proxies/haproxy/config/parsed-config.js";
-import { ServerOwners } from "../../../../../src/proxies/haproxy/runtime/server-owners.js";
-import type { DesiredServer } from "../../../../../src/rotation/model/desired-state.js";
-import { createFailedObservation } from "../../../../../src/rotation/model/live-state.js";
+import { listDeclaredServers } from "../../../../../src/proxies/haproxy/config/declared-servers.ts";
+import { ParsedHaproxyConfig } from "../../../../../src/proxies/haproxy/config/parsed-config.ts";
+import { ServerOwners } from "../../../../../src/proxies/haproxy/runtime/server-owners.ts";
+import type { DesiredServer } from "../../../../../src/rotation/model/desired-state.ts";
+import { createFailedObservation } from "../../../../../src/rotation/model/live-state.ts";
 import {
   createDesired,
   dbServer,
   formatBlock,
   openHaproxyDriver,
-} from "../../../../support/lb/haproxy-driver.js";
-import { tempDir } from "../../../../support/temp-dir.js";
+} from "../../../../support/lb/haproxy-driver.ts";
+import { tempDir } from "../../../../support/temp-dir.ts";
 
 const pools = ["a", "b"].map((name) => ({ name, members: `role=${name}`, port: 80 }));
 const header = "backend all\nhash-type consistent\n";

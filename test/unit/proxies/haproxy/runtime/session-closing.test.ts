@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
-import { getBackendBehavior } from "../../../../../src/proxies/haproxy/config/backend-behavior.js";
-import { ParsedHaproxyConfig } from "../../../../../src/proxies/haproxy/config/parsed-config.js";
-import { planReloadHandover } from "../../../../../src/proxies/haproxy/process/reload-handover.js";
-import { RuntimeExecutor } from "../../../../../src/proxies/haproxy/runtime/executor.js";
-import { planRuntimeUpdates } from "../../../../../src/proxies/haproxy/runtime/runtime-plan.js";
-import { mayCloseSessions } from "../../../../../src/proxies/haproxy/runtime/session-closing.js";
+import { getBackendBehavior } from "../../../../../src/proxies/haproxy/config/backend-behavior.ts";
+import { ParsedHaproxyConfig } from "../../../../../src/proxies/haproxy/config/parsed-config.ts";
+import { planReloadHandover } from "../../../../../src/proxies/haproxy/process/reload-handover.ts";
+import { RuntimeExecutor } from "../../../../../src/proxies/haproxy/runtime/executor.ts";
+import { planRuntimeUpdates } from "../../../../../src/proxies/haproxy/runtime/runtime-plan.ts";
+import { mayCloseSessions } from "../../../../../src/proxies/haproxy/runtime/session-closing.ts";
 
 const web1 = { node: "web1", ip: "10.0.0.1", port: 80, weight: 1 };
 const web2 = { ...web1, node: "web2", ip: "10.0.0.2" };

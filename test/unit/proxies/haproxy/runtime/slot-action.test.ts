@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
-import { getBackendBehavior } from "../../../../../src/proxies/haproxy/config/backend-behavior.js";
-import { ParsedHaproxyConfig } from "../../../../../src/proxies/haproxy/config/parsed-config.js";
-import type { HaproxyServer } from "../../../../../src/proxies/haproxy/runtime/live-server.js";
-import { planRuntimeUpdates } from "../../../../../src/proxies/haproxy/runtime/runtime-plan.js";
-import type { AdminStateCause } from "../../../../../src/rotation/model/desired-state.js";
+import { getBackendBehavior } from "../../../../../src/proxies/haproxy/config/backend-behavior.ts";
+import { ParsedHaproxyConfig } from "../../../../../src/proxies/haproxy/config/parsed-config.ts";
+import type { HaproxyServer } from "../../../../../src/proxies/haproxy/runtime/live-server.ts";
+import { planRuntimeUpdates } from "../../../../../src/proxies/haproxy/runtime/runtime-plan.ts";
+import type { AdminStateCause } from "../../../../../src/rotation/model/desired-state.ts";
 
 /** Returns the next commands for a slot whose member has `cause`, or else "reload" or "wait". */
 function planSlot(

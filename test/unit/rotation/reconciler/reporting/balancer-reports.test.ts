@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { createSyncedBalancer, VirtualBalancer } from "../../../../support/lb/virtual-balancer.js";
+import { createSyncedBalancer, VirtualBalancer } from "../../../../support/lb/virtual-balancer.ts";
 
 describe("the next action in the status", () => {
   test("is the periodic sync when there is nothing to do", async () => {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { RejectionLogLimiter } from "../../../../../src/rotation/reconciler/reporting/rejection-log-limiter.js";
+import { RejectionLogLimiter } from "../../../../../src/rotation/reconciler/reporting/rejection-log-limiter.ts";
 
 function rejection(node: string, reason = "the port is none") {
   return { pool: "web", node, reason };

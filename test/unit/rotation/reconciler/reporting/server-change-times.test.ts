@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { randomIntBelow, SeededRandom } from "../../../../../src/base/random.js";
-import { ServerChangeTimes } from "../../../../../src/rotation/reconciler/reporting/server-change-times.js";
-import { seeds } from "../../../../support/seeds.js";
+import { randomIntBelow, SeededRandom } from "../../../../../src/base/random.ts";
+import { ServerChangeTimes } from "../../../../../src/rotation/reconciler/reporting/server-change-times.ts";
+import { seeds } from "../../../../support/seeds.ts";
 
 test.for(seeds(3))(
   "dates each server to the last step in which its state differed (SEED=%i)",

@@ -1,9 +1,9 @@
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import type { LbMember } from "../../../../../src/rotation/model/membership-view.js";
-import { PoolJudge } from "../../../../../src/rotation/reconciler/reporting/pool-judge.js";
-import { formatInUse } from "../../../../../src/rotation/report/status.js";
-import { sampleBalancer } from "../../../../support/lb/samples.js";
-import { createSyncedBalancer, VirtualBalancer } from "../../../../support/lb/virtual-balancer.js";
+import type { LbMember } from "../../../../../src/rotation/model/membership-view.ts";
+import { PoolJudge } from "../../../../../src/rotation/reconciler/reporting/pool-judge.ts";
+import { formatInUse } from "../../../../../src/rotation/report/status.ts";
+import { sampleBalancer } from "../../../../support/lb/samples.ts";
+import { createSyncedBalancer, VirtualBalancer } from "../../../../support/lb/virtual-balancer.ts";
 
 const draining = { tag: ["state", "draining"] } as const;
 

@@ -2,15 +2,15 @@ import { describe, expect, test } from "vitest";
 import {
   handleLbQuery,
   parseStatusResponses,
-} from "../../../../../src/rotation/cluster/queries.js";
-import { addHandlerPool } from "../../../../../src/rotation/config/handler-pool-config.js";
-import { findCommonCause } from "../../../../../src/rotation/model/service-health.js";
-import { ServiceTracker } from "../../../../../src/rotation/reconciler/reporting/service-tracker.js";
+} from "../../../../../src/rotation/cluster/queries.ts";
+import { addHandlerPool } from "../../../../../src/rotation/config/handler-pool-config.ts";
+import { findCommonCause } from "../../../../../src/rotation/model/service-health.ts";
+import { ServiceTracker } from "../../../../../src/rotation/reconciler/reporting/service-tracker.ts";
 import {
   formatTrafficHeadline,
   listTrafficHeadlines,
-} from "../../../../../src/rotation/report/headlines.js";
-import { createSyncedBalancer, VirtualBalancer } from "../../../../support/lb/virtual-balancer.js";
+} from "../../../../../src/rotation/report/headlines.ts";
+import { createSyncedBalancer, VirtualBalancer } from "../../../../support/lb/virtual-balancer.ts";
 
 const unready = "application is not passing its readiness checks";
 

@@ -1,19 +1,19 @@
 import { describe, expect, test } from "vitest";
-import type { StreamId } from "../../../../../src/swim/host.js";
-import type { AliveMessage, NodeState } from "../../../../../src/wire/swim-messages.js";
+import type { StreamId } from "../../../../../src/swim/host.ts";
+import type { AliveMessage, NodeState } from "../../../../../src/wire/swim-messages.ts";
 import {
   deliver,
   listPeers,
   makeDeadMessage,
   startQuietNode,
-} from "../../../../support/cluster/swim-fixtures.js";
+} from "../../../../support/cluster/swim-fixtures.ts";
 import {
   makeAliveMessage,
   memberState,
   type SentPacket,
   SwimHarness,
   text,
-} from "../../../../support/cluster/swim-host.js";
+} from "../../../../support/cluster/swim-host.ts";
 
 const oldAddress = "10.0.0.2:7946";
 const newAddress = "10.0.0.9:7946";

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { minutes } from "../../../../../src/base/units.js";
-import { NameConflictRateLimiter } from "../../../../../src/swim/extensions/address-change/address-change-verifier.js";
-import { address } from "../../../../support/cluster/swim-host.js";
-import { createSwimPeer } from "../../../../support/members.js";
+import { minutes } from "../../../../../src/base/units.ts";
+import { NameConflictRateLimiter } from "../../../../../src/swim/extensions/address-change/address-change-verifier.ts";
+import { address } from "../../../../support/cluster/swim-host.ts";
+import { createSwimPeer } from "../../../../support/members.ts";
 
 const claimed = address("10.9.9.9:7946");
 

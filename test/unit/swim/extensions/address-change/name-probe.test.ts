@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import type { StreamId } from "../../../../../src/swim/host.js";
-import type { PingMessage } from "../../../../../src/wire/swim-messages.js";
-import { deliver, startIdleNode, takeMessages } from "../../../../support/cluster/swim-fixtures.js";
-import { address } from "../../../../support/cluster/swim-host.js";
+import type { StreamId } from "../../../../../src/swim/host.ts";
+import type { PingMessage } from "../../../../../src/wire/swim-messages.ts";
+import { deliver, startIdleNode, takeMessages } from "../../../../support/cluster/swim-fixtures.ts";
+import { address } from "../../../../support/cluster/swim-host.ts";
 
 function startProbe() {
   const node = startIdleNode(1);

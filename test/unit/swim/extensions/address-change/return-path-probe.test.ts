@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { address, makeAliveMessage, SwimHarness } from "../../../../support/cluster/swim-host.js";
+import { address, makeAliveMessage, SwimHarness } from "../../../../support/cluster/swim-host.ts";
 
 const target = "10.0.0.2:7946";
 const replyTo = address("10.9.0.1:7946");

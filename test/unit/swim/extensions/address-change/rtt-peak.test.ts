@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { RttPeak } from "../../../../../src/swim/extensions/address-change/rtt-peak.js";
+import { RttPeak } from "../../../../../src/swim/extensions/address-change/rtt-peak.ts";
 
 test.for([
   [0, 600],

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { seconds } from "../../../../../src/base/units.js";
+import { seconds } from "../../../../../src/base/units.ts";
 import {
   addressOf,
   deliver,
@@ -7,8 +7,8 @@ import {
   makeDeadMessage,
   startQuietNode,
   takeDials,
-} from "../../../../support/cluster/swim-fixtures.js";
-import { makeAliveMessage, type SwimHarness } from "../../../../support/cluster/swim-host.js";
+} from "../../../../support/cluster/swim-fixtures.ts";
+import { makeAliveMessage, type SwimHarness } from "../../../../support/cluster/swim-host.ts";
 
 const watching = { refusals: true, watchConnections: true };
 const neighbourly = { refusals: true, neighbourConnections: true };

@@ -1,28 +1,28 @@
 import { describe, expect, test } from "vitest";
-import { type Millis, seconds } from "../../../../../src/base/units.js";
-import { handleAlive } from "../../../../../src/swim/alive.js";
+import { type Millis, seconds } from "../../../../../src/base/units.ts";
+import { handleAlive } from "../../../../../src/swim/alive.ts";
 import {
   noGossipExtensions,
   type SwimConfig,
   timingProfiles,
-} from "../../../../../src/swim/config.js";
-import { createSwimContext, type SwimContext } from "../../../../../src/swim/context.js";
-import { CrashDetector } from "../../../../../src/swim/extensions/crash-detection/crash-detector.js";
+} from "../../../../../src/swim/config.ts";
+import { createSwimContext, type SwimContext } from "../../../../../src/swim/context.ts";
+import { CrashDetector } from "../../../../../src/swim/extensions/crash-detection/crash-detector.ts";
 import {
   createWatchPing,
   portRequestSeq,
-} from "../../../../../src/swim/extensions/watch-messages.js";
-import type { StreamId } from "../../../../../src/swim/host.js";
-import type { SwimMember } from "../../../../../src/swim/members/member.js";
-import { handleDeadMessage } from "../../../../../src/swim/suspect-dead.js";
-import type { PacketMessage } from "../../../../../src/wire/swim-messages.js";
+} from "../../../../../src/swim/extensions/watch-messages.ts";
+import type { StreamId } from "../../../../../src/swim/host.ts";
+import type { SwimMember } from "../../../../../src/swim/members/member.ts";
+import { handleDeadMessage } from "../../../../../src/swim/suspect-dead.ts";
+import type { PacketMessage } from "../../../../../src/wire/swim-messages.ts";
 import {
   listPeers,
   makeDeadMessage,
   readLog,
   takeMessages,
-} from "../../../../support/cluster/swim-fixtures.js";
-import { makeAliveMessage, noBytes, SwimHarness } from "../../../../support/cluster/swim-host.js";
+} from "../../../../support/cluster/swim-fixtures.ts";
+import { makeAliveMessage, noBytes, SwimHarness } from "../../../../support/cluster/swim-host.ts";
 
 const localPort = 40_000;
 

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { evaluateCrashEvidence } from "../../../../../src/swim/extensions/crash-detection/crash-evidence.js";
+import { evaluateCrashEvidence } from "../../../../../src/swim/extensions/crash-detection/crash-evidence.ts";
 
 test.for([
   { availableRelays: 4, nacks: 4, ticks: 4, verdict: "pending" },

@@ -1,10 +1,10 @@
 import { describe, expect, test, vi } from "vitest";
-import { type Millis, minutes, seconds } from "../../../../../src/base/units.js";
-import { type SwimConfig, timingProfiles } from "../../../../../src/swim/config.js";
-import { createWatchPing } from "../../../../../src/swim/extensions/watch-messages.js";
-import type { StreamId } from "../../../../../src/swim/host.js";
-import { deliver, makeDeadMessage, takeDials } from "../../../../support/cluster/swim-fixtures.js";
-import { makeAliveMessage, SwimHarness } from "../../../../support/cluster/swim-host.js";
+import { type Millis, minutes, seconds } from "../../../../../src/base/units.ts";
+import { type SwimConfig, timingProfiles } from "../../../../../src/swim/config.ts";
+import { createWatchPing } from "../../../../../src/swim/extensions/watch-messages.ts";
+import type { StreamId } from "../../../../../src/swim/host.ts";
+import { deliver, makeDeadMessage, takeDials } from "../../../../support/cluster/swim-fixtures.ts";
+import { makeAliveMessage, SwimHarness } from "../../../../support/cluster/swim-host.ts";
 
 /** Disables probes and push/pull, so that every connection is a held one. */
 const quiet = { probeInterval: 1e9, pushPullInterval: 1e9 };

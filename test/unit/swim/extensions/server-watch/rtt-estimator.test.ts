@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { RttEstimator } from "../../../../../src/swim/extensions/server-watch/rtt-estimator.js";
+import { RttEstimator } from "../../../../../src/swim/extensions/server-watch/rtt-estimator.ts";
 
 test.for([
   { samples: [], timeout: undefined },

@@ -1,19 +1,19 @@
 import { describe, expect, test, vi } from "vitest";
-import { type Millis, seconds } from "../../../../../src/base/units.js";
-import { createWatchPing, isWatchPing } from "../../../../../src/swim/extensions/watch-messages.js";
-import type { PacketMessage, PingMessage } from "../../../../../src/wire/swim-messages.js";
+import { type Millis, seconds } from "../../../../../src/base/units.ts";
+import { createWatchPing, isWatchPing } from "../../../../../src/swim/extensions/watch-messages.ts";
+import type { PacketMessage, PingMessage } from "../../../../../src/wire/swim-messages.ts";
 import {
   deliver,
   makeDeadMessage,
   quietTiming,
   takeMessages,
-} from "../../../../support/cluster/swim-fixtures.js";
+} from "../../../../support/cluster/swim-fixtures.ts";
 import {
   makeAliveMessage,
   type SentPacket,
   SwimHarness,
   text,
-} from "../../../../support/cluster/swim-host.js";
+} from "../../../../support/cluster/swim-host.ts";
 
 function watchMembers(count: number): SwimHarness {
   const node = SwimHarness.started({ watchPings: true });
