@@ -20,7 +20,7 @@ export async function simulateMany(options: {
   const { compare, done, jobs, next } = options;
   await Promise.all(
     Array.from({ length: jobs }, async () => {
-      const worker = new Worker(new URL("./sim-worker.js", import.meta.url), {
+      const worker = new Worker(new URL("./sim-worker.ts", import.meta.url), {
         workerData: { compare },
       });
       let inFlight = 0;

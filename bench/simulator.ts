@@ -54,7 +54,7 @@ export async function benchSimulator(): Promise<void> {
 
 async function runInChild(run: Run): Promise<Cost> {
   const args = [`--max-semi-space-size=${semiSpaceMegabytes}`, "--expose-gc"];
-  const main = fileURLToPath(new URL("./main.js", import.meta.url));
+  const main = fileURLToPath(new URL("./main.ts", import.meta.url));
   const child = spawn(process.execPath, [...args, main, "simulator-run", JSON.stringify(run)], {
     stdio: ["ignore", "pipe", "inherit"],
   });

@@ -84,7 +84,7 @@ async function runAll(
   printProgress();
   await Promise.all(
     Array.from({ length: workers }, async () => {
-      const worker = new Worker(new URL("./worker.js", import.meta.url));
+      const worker = new Worker(new URL("./worker.ts", import.meta.url));
       const feed = (): void => {
         const job = pending.shift();
         if (job === undefined) void worker.terminate();

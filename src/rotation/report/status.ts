@@ -14,7 +14,7 @@ import {
 export type LbStatus = json.Infer<typeof lbStatusSchema>;
 
 // The method is declared here, because `observe` cannot import the load balancer's types.
-declare module "../../observe/introspection-methods.js" {
+declare module "../../observe/introspection-methods.ts" {
   interface IntrospectionResponses {
     /** Returns the load balancer's status, or null if the agent has no balancer. */
     readonly "lb-status": { readonly status: LbStatus | null };

@@ -1,10 +1,7 @@
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { bundledPackages, checkDeclared } from "../../../scripts/build/third-party.ts";
 import { packageRoot } from "../../support/harness/agent-process.ts";
-
-const { bundledPackages, checkDeclared } = await import(
-  join(packageRoot, "scripts/build/third-party.js")
-);
 
 const packages = [{ name: "leven", version: "4.1.0" }];
 

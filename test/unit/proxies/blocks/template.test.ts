@@ -247,7 +247,7 @@ test("renders with --disallow-code-generation-from-strings", () => {
     console.log(await renderTemplate({ template: process.argv[2], desired, lines: new Map() }));
     try { new Function(""); console.log("code was made"); } catch {}
   `;
-  const url = new URL("../../../../dist/src/proxies/blocks/template.js", import.meta.url).href;
+  const url = new URL("../../../../src/proxies/blocks/template.ts", import.meta.url).href;
   const flag = "--disallow-code-generation-from-strings";
   const args = [flag, "--input-type=module", "-e", program, url, template];
   const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: "utf8" });

@@ -3,17 +3,18 @@
 // if it saves about 5 % of the start-up time or 2 MB of memory. Without bundling, the agent takes
 // 3.5 times the CPU time to start and 6 MB more memory.
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
-import { bundleCli } from "./cli.js";
-import { writeDeclarations } from "./declarations.js";
-import { bundleLibrary, bundleSimulator, writeManPage } from "./node.js";
-import { bundleReportAssets, bundleStatusPage } from "./pages.js";
-import { bundledPackages, checkDeclared, licenceNotices } from "./third-party.js";
+import { renderManPage } from "../../src/cli/man-page.ts";
+import { bundleCli } from "./cli.ts";
+import { writeDeclarations } from "./declarations.ts";
+import { bundleLibrary, bundleSimulator } from "./node.ts";
+import { bundleReportAssets, bundleStatusPage } from "./pages.ts";
+import { bundledPackages, checkDeclared, licenceNotices } from "./third-party.ts";
 
 const outdir = "dist/bundle";
 const manifest = JSON.parse(readFileSync("package.json", "utf8"));
 
 rmSync(outdir, { recursive: true, force: true });
-const pageResults = await bundleStatusPage(outdir);
+const pageResult = await bundleStatusPage(outdir);
 const statusPage = readFileSync(`${outdir}/page/page.html`, "utf8");
 const results = await Promise.all([
   bundleCli(outdir),
@@ -21,10 +22,12 @@ const results = await Promise.all([
   bundleSimulator(outdir),
   bundleReportAssets(outdir),
 ]);
-await writeManPage(outdir, manifest.version);
+writeFileSync(`${outdir}/gossipd.1`, await renderManPage(manifest.version));
 writeDeclarations(outdir);
 
-const metafiles = [...results.flat(), ...pageResults].map(({ metafile }) => metafile);
-const packages = bundledPackages(metafiles.flatMap(({ inputs }) => Object.keys(inputs)));
+const files = [...results, pageResult].flatMap(({ output }) => output);
+const packages = bundledPackages(
+  files.flatMap((file) => (file.type === "chunk" ? file.moduleIds : [])),
+);
 checkDeclared(packages, manifest.dependencies);
 writeFileSync(`${outdir}/THIRD-PARTY.txt`, licenceNotices(packages));
