@@ -85,7 +85,7 @@ export interface ProcessStalledEvent {
 }
 
 /** The readiness that the local member advertises has changed. */
-export interface ReadinessChangedEvent {
+interface ReadinessChangedEvent {
   readonly kind: "readiness";
   readonly node: string;
   readonly readiness: MemberReadiness;
