@@ -9,8 +9,8 @@ export interface Resolution {
    */
   readonly result: "found" | "empty" | "unknown" | "foreign";
   /**
-   * The targets that the name resolves to. Suspected members are listed last in this array, whereas
-   * actual DNS responses list the targets in random order.
+   * The targets that the name resolves to. Suspected members are listed last. DNS responses keep
+   * them last too, but shuffle each of the two groups.
    */
   readonly places: readonly ResolvedPlace[];
   /**
