@@ -18,11 +18,28 @@ export async function renderCli(): Promise<Sections> {
   const rpcFlags = tree
     .flatMap(({ name, command }) => (name === "members" ? command.options : []))
     .filter(({ flag }) => flag.startsWith("rpc-"));
+  const lbFlags = listRepeatedFlags(commands.filter(({ command }) => isLbSubcommand(command.name)));
   return {
     index: renderIndex(tree),
     "rpc-flags": renderFlags(rpcFlags),
-    commands: blocks(...commands.map((entry) => renderCommand(entry, rpcFlags))),
+    "lb-flags": renderFlags(lbFlags),
+    commands: blocks(...commands.map((entry) => renderCommand(entry, rpcFlags, lbFlags))),
   };
+}
+
+const isLbSubcommand = (name: string): boolean => name.startsWith("lb ");
+
+const isSameFlag = (a: FlagSpec, b: FlagSpec): boolean => a.flag === b.flag && a.help === b.help;
+
+/** Returns the flags that three or more of `commands` describe alike, except for the RPC flags. */
+function listRepeatedFlags(commands: readonly Subcommand[]): FlagSpec[] {
+  const flags = commands
+    .flatMap(({ command }) => getNonInheritedFlags(command))
+    .filter(({ flag }) => !flag.startsWith("rpc-"));
+  return flags.filter((flag, index) => {
+    const isCopy = (other: FlagSpec): boolean => isSameFlag(flag, other);
+    return flags.findIndex(isCopy) === index && flags.filter(isCopy).length >= 3;
+  });
 }
 
 function renderIndex(entries: readonly Subcommand[]): string {
@@ -33,10 +50,22 @@ function renderIndex(entries: readonly Subcommand[]): string {
   return table(["Command", "Description"], rows);
 }
 
-function renderCommand({ command }: Subcommand, rpcFlags: readonly FlagSpec[]): string {
+function renderCommand(
+  { command }: Subcommand,
+  rpcFlags: readonly FlagSpec[],
+  lbFlags: readonly FlagSpec[],
+): string {
   const { description, epilogue, name, subcommands = [], usage } = command;
   const flags = getNonInheritedFlags(command);
-  const specific = flags.filter(({ help }) => !rpcFlags.some((shared) => shared.help === help));
+  const rpc = flags.filter((flag) => rpcFlags.some((other) => isSameFlag(flag, other)));
+  const lb = flags.filter(
+    (flag) => isLbSubcommand(name) && lbFlags.some((other) => isSameFlag(flag, other)),
+  );
+  const specific = flags.filter((flag) => !rpc.includes(flag) && !lb.includes(flag));
+  const shared = [
+    ...lb.map(({ flag }) => `[${code(`-${flag}`)}](#lb-flags)`),
+    ...(rpc.length > 0 ? ["[RPC](#rpc-flags)"] : []),
+  ];
   // The configuration reference describes the agent's settings, so their flags only link to it.
   const links = new Map(["agent", "run"].includes(name) ? specific.flatMap(linkToSetting) : []);
   const examples = Object.entries(command.examples).map(
@@ -51,7 +80,7 @@ function renderCommand({ command }: Subcommand, rpcFlags: readonly FlagSpec[]): 
     links.size === 0
       ? undefined
       : `Flags that set a [configuration key](configuration.md): ${[...links.values()].join(", ")}.`,
-    specific.length < flags.length ? "Also accepts the [RPC flags](#rpc-flags)." : undefined,
+    shared.length > 0 ? `Shared flags: ${shared.join(", ")}.` : undefined,
     examples.length === 1 ? "Example:" : "Examples:",
     examples.join("\n"),
     epilogue && codeBlock("text", epilogue),
