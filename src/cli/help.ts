@@ -7,7 +7,7 @@ const width = 80;
 /** Renders the `-h` page of a command. */
 export function formatCommandHelp(program: string, command: CliCommand): string {
   const examples = Object.entries(command.examples).map(
-    ([title, args]) => `  ${title}:\n    ${program} ${args}`,
+    ([title, args]) => `  ${title}:\n${formatExample(`${program} ${args}`)}`,
   );
   const examplesSection = `Examples:\n${examples.join("\n")}`;
   const options = getNonInheritedFlags(command);
@@ -24,6 +24,14 @@ export function formatCommandHelp(program: string, command: CliCommand): string 
     formatFlagSection("Other options:", others),
     epilogue,
   ]);
+}
+
+/** Indents a command line. One that is too long continues after a backslash, starting with a flag. */
+function formatExample(commandLine: string): string {
+  const indented = `    ${commandLine}`;
+  if (indented.length <= width) return indented;
+  const end = indented.lastIndexOf(" -", width - " \\".length);
+  return `${indented.slice(0, end)} \\\n      ${indented.slice(end + 1)}`;
 }
 
 function formatFlagSection(heading: string, flags: readonly FlagSpec[]): string {
