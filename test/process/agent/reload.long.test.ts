@@ -144,9 +144,10 @@ test("warns about handler scripts that cannot work, at start-up and on reload", 
   };
   setHandler("crlf.sh", "echo >out\r\n");
   const agent = await start([`-config-file=${config}`], { cwd: directory });
-  await waitForOutput(agent, "crlf.sh: the file has Windows line endings");
+  await waitForOutput(agent, "the file has Windows line endings");
   setHandler("bom.sh", "\ufeffecho >out\n");
   agent.signal("SIGHUP");
-  await waitForOutput(agent, "bom.sh: the file starts with a byte order mark");
-  expect(agent.output).toMatch(/\[WARN\].*event handler may not work.*sed -i/);
+  await waitForOutput(agent, "the file starts with a byte order mark");
+  expect(agent.output).toMatch(/\[WARN\].*event handler may not work script=sh .*sed -i.*crlf\.sh/);
+  expect(agent.output).toMatch(/byte order mark.*bom\.sh/);
 });

@@ -12,7 +12,7 @@ async function runBesideStartingAgent(args, { refusals, stderrColumns, authKey =
   const { port } = await TestRpcServer.start({ authKey });
   const { connect } = RpcClient;
   let attempts = 0;
-  vi.spyOn(performance, "now").mockImplementation(() => attempts * 2_500);
+  vi.spyOn(process, "uptime").mockImplementation(() => attempts * 2.5);
   vi.spyOn(RpcClient, "connect").mockImplementation((target) =>
     connect({ ...target, port: ++attempts > refusals ? port : closedPort }),
   );
