@@ -20,7 +20,6 @@ function start({
   ignoresTerm = false,
   catchesTerm = false,
   catchesHangUp = false,
-  mayKill = true,
   ...overrides
 } = {}) {
   vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "performance"] });
@@ -49,7 +48,6 @@ function start({
   const application = new ApplicationProcess(
     { program: "sh", args: ["-i"], environment: {}, ...overrides },
     { prepareSpawn: (env) => env, watch: (watched) => Object.assign(state, { watched }) },
-    () => mayKill,
   );
   void application.orphaned.then(() => Object.assign(state, { isOrphaned: true }));
   void application.ended.then((exit) => Object.assign(state, { exit }));
@@ -87,14 +85,14 @@ test.for([
   { stopsMainOnly: undefined, target: "group" },
   { stopsMainOnly: true, target: "main" },
 ])(
-  "sends one stop signal to $target, and kills the group after the grace period",
+  "sends one stop signal to $target, and kills the group only on request",
   async ({ stopsMainOnly, target }) => {
     const { application, signals } = start({ stopsMainOnly, ignoresTerm: true });
-    application.stop("SIGTERM", 5_000);
-    application.stop("SIGQUIT", 1);
-    await advance(4_999);
+    application.stop("SIGTERM");
+    application.stop("SIGQUIT");
+    await advance(600_000);
     expect(signals.splice(0)).toEqual([`SIGTERM ${target}`, "SIGCONT group"]);
-    await advance(1);
+    application.kill();
     expect(signals).toEqual(["SIGKILL group"]);
   },
 );
@@ -111,22 +109,15 @@ test.for([
   "sends $signal to $target (catches SIGTERM: $catchesTerm, stopsMainOnly: $stopsMainOnly)",
   ({ signal, target, ...overrides }) => {
     const { application, signals } = start(overrides);
-    application.stop(signal, 5_000);
+    application.stop(signal);
     expect(signals).toEqual([`${signal} ${target}`, "SIGCONT group"]);
   },
 );
 
-test("sends no SIGKILL after the grace period if the kill is left to someone else", async () => {
-  const { application, signals } = start({ mayKill: false });
-  application.stop("SIGTERM", 5_000);
-  await advance(600_000);
-  expect(signals).toEqual(["SIGTERM group", "SIGCONT group"]);
-});
-
-test("releases the process group and the timer when the application has exited", async () => {
+test("releases the process group and leaves no timer when the application has exited", async () => {
   const { application, exitMain, signals, state } = start();
   expect(state.watched).toBe(pid);
-  application.stop("SIGTERM", 5_000);
+  application.stop("SIGTERM");
   await exitMain();
   expect(state).toMatchObject({ watched: undefined, isOrphaned: false, exit: { status: 0 } });
   expect(vi.getTimerCount()).toBe(0);
@@ -153,10 +144,10 @@ describe("workers that outlive the main process", () => {
     { stopsMainOnly: false, expected: [] },
     { stopsMainOnly: true, expected: ["SIGTERM group"] },
   ])(
-    "get one signal and the whole grace period during a stop (stopsMainOnly: $stopsMainOnly)",
+    "get one signal during a stop (stopsMainOnly: $stopsMainOnly)",
     async ({ expected, stopsMainOnly }) => {
       const { application, exitMain, signals } = start({ stopsMainOnly });
-      application.stop("SIGQUIT", 5_000);
+      application.stop("SIGQUIT");
       signals.length = 0;
       await exitMain({ leavesWorkers: true });
       await advance(4_999);
@@ -164,10 +155,11 @@ describe("workers that outlive the main process", () => {
     },
   );
 
-  test("are killed after two seconds, and abandoned as zombies after two more", async () => {
+  test("are abandoned as zombies two seconds after they were killed", async () => {
     const { application, exitMain, signals, state } = start();
     await exitMain({ leavesWorkers: true });
     await advance(2_000);
+    application.kill();
     expect(signals.at(-1)).toBe("SIGKILL group");
     await advance(2_000);
     expect(state.exit).toBeUndefined();
@@ -212,7 +204,7 @@ describe("in a terminal", () => {
     "stops with $signal once the group is known (ignores SIGTERM: $ignoresTerm)",
     async ({ ignoresTerm, signal }) => {
       const { application, reportGroup, signals } = start({ terminals, ignoresTerm });
-      application.stop("SIGTERM", 5_000);
+      application.stop("SIGTERM");
       await advance();
       expect(signals).toEqual([]);
       reportGroup();

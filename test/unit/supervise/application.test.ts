@@ -34,7 +34,7 @@ test("stops a suspended application with the stop signal", async () => {
   const application = start("sh", ["-c", script, ready]);
   await eventually("the trap is set", () => existsSync(ready));
   application.signal("SIGSTOP");
-  application.stop("SIGUSR1", 60_000);
+  application.stop("SIGUSR1");
   expect(await application.ended).toEqual({ kind: "exited", status: 5 });
 });
 
