@@ -106,9 +106,11 @@ function createFakeApp(): SupervisedApp {
     start: () => calls.push("companion.start"),
     signal: () => {},
     recordStopRequest: () => {},
+    selectStopSignal: () => "SIGTERM",
     stop: async () => void calls.push("companion.end"),
     kill: () => calls.push("companion.kill"),
     state: undefined as never,
+    exited: Promise.resolve(),
     isAwaitingExit: false,
     status: 7,
     stopSignal: "SIGTERM",
@@ -140,6 +142,7 @@ test("calls the lifecycle hooks in order on start, reload, leave and stop", asyn
   expect(takeCalls()).toMatchInlineSnapshot(`
     "drain.start
     address.stop
+    balancing.stop
     balancing.stop
     companion.end
     serf.leave
