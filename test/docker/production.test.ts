@@ -259,7 +259,7 @@ describe("the deploy after an interrupted one", options, () => {
     );
   });
 
-  test("lets draining containers finish, and ends with the configured replicas", async (context) => {
+  test("lets draining containers finish without a second signal, and ends with the configured replicas", async (context) => {
     const site = await Site.start(context, { shutdownMillis: 0 });
     const old = await site.project.containers("web");
     const traffic = await startLongRequests(old);
@@ -282,7 +282,7 @@ describe("the deploy after an interrupted one", options, () => {
     expect([...short.lost, ...long.lost]).toEqual([]);
     expect(status, output).toBe(0);
     expect(output.match(/Clean stop/g)).toHaveLength(4);
-    for (const id of old) expect(site.readKeptLog(id).match(/shutdown finished/g)).toHaveLength(2);
+    for (const id of old) expect(site.readKeptLog(id).match(/Caught signal/g)).toHaveLength(1);
     await expectReplaced(site, all);
   });
 });
