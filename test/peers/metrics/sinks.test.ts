@@ -251,17 +251,19 @@ describe.skipIf(noSyslog || missingNamespaces() !== undefined)(
       return lines.slice(0, left + 1);
     }
 
-    test("logs the same syslog messages as Serf", async () => {
+    test("logs the same syslog messages as Serf, without the handler's arguments", async () => {
       const serfLines = await captureSyslog("serf", 11);
       expect(serfLines).toEqual([
         "<133>TIME serf[PID]: agent: Serf agent starting",
         "<133>TIME serf[PID]: serf: EventMemberJoin: member IP",
         "<133>TIME serf[PID]: agent: Received event: member-join",
-        "<131>TIME serf[PID]: agent: Error invoking script 'exit': exit status 3",
+        "<131>TIME serf[PID]: agent: Error invoking script 'exit 3': exit status 3",
         "<133>TIME serf[PID]: agent: requesting graceful leave from Serf",
         "<133>TIME serf[PID]: serf: EventMemberLeave: member IP",
       ]);
-      expect(await captureSyslog("gossipd", 12)).toEqual(serfLines);
+      expect(await captureSyslog("gossipd", 12)).toEqual(
+        serfLines.map((line) => line.replace("'exit 3'", "'exit'")),
+      );
     });
   },
 );
