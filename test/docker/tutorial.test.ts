@@ -71,6 +71,23 @@ test("a balancer that is recreated from a changed image serves its first request
   expect(await project.exec("balancer", "ls /tmp")).toContain("rebuilt");
 });
 
+test("after docker compose down, the balancer does not start with the servers that it had saved", async () => {
+  const project = createProject();
+  await project.up();
+  await waitForServers(project, 2);
+  // Servers that stop after the balancer stay in its saved list.
+  await project.compose("kill", "balancer");
+  await project.compose("down", "-t", "2");
+
+  await project.compose("up", "-d", "balancer");
+
+  expect((await waitForResponse()).status).toBe(503);
+  expect((await project.exec("balancer", "cat web.cfg")).trim()).toBe("backend web");
+  await project.compose("up", "-d");
+  await waitForServers(project, 2);
+  expect((await waitForResponse()).status).toBe(200);
+});
+
 test("a second balancer that is started as in the tutorial serves its first request", async () => {
   const project = createProject("docker-compose.replicas.yml");
   await project.up();

@@ -9,6 +9,7 @@ services:
     environment:
       GOSSIPD_BIND: 0.0.0.0:17946
       GOSSIPD_ADVERTISE: ${HOST_IP}:17946
+      KEEP_SERVERS: "true"
     ports:
       - 127.0.0.1:8093:8000
       - ${HOST_IP}:17946:17946

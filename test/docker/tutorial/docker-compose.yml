@@ -10,7 +10,7 @@ services:
   web1: &web
     image: ${WEB_IMAGE}
     hostname: web1
-    networks: [database, internal]
+    networks: { database: {}, internal: { aliases: [web] } }
   web2:
     <<: *web
     hostname: web2
