@@ -15,7 +15,7 @@ import { type WebNode, webPort } from "../support/testbed.ts";
 import { echo, openWebSocket } from "../support/web-socket.ts";
 import { canRunSample, runCli } from "./services-helpers.ts";
 
-// Runs the table in docs/guides/services.md. Each row describes what it observes on each proxy, and
+// Runs the tables in docs/guides/services.md. Each row describes what it observes on each proxy, and
 // the description must equal the published cell. All proxies share one cluster, and the rows that
 // wait for a proxy's timeouts run concurrently.
 
@@ -350,19 +350,32 @@ const rows: Readonly<Record<string, Row>> = {
   "One request makes every replica close the connection": onEachProxy(resetConnections),
 };
 
-const [[, ...columns] = [], ...published] = readDocPage("docs/guides/services.md")
-  .split("\n")
-  .filter((line) => line.startsWith("| "))
-  .map((line) => line.replaceAll("**", "").slice(2, -2).split(" | "));
+/** The rows of the manual's first table have one cell for all proxies, and those of the second have one for each. */
+const [[, ...common] = [], [[, ...columns] = [], ...differing] = []] = readDocPage(
+  "docs/guides/services.md",
+)
+  .split("\n\n")
+  .filter((block) => block.startsWith("| "))
+  .map((table) =>
+    table
+      .split("\n")
+      .filter((line) => line.startsWith("| "))
+      .map((line) => line.replaceAll("**", "").slice(2, -2).split(" | ")),
+  );
 
-test("the manual's table has a column for each proxy and a row for each tested situation", () => {
+const published = [
+  ...common.map(([situation = "", cell = ""]) => [situation, ...proxyNames.map(() => cell)]),
+  ...differing,
+];
+
+test("the manual's tables have a column for each proxy and a row for each tested situation", () => {
   expect(columns.map((name) => name.toLowerCase())).toEqual(proxyNames);
-  expect(published.map(([situation]) => situation)).toEqual(Object.keys(rows));
+  expect(published.map(([situation]) => situation).sort()).toEqual(Object.keys(rows).sort());
 });
 
 const canRun = proxyNames.every(canRunSample) && missingPrograms("openssl").length === 0;
 
-describe.runIf(canRun)("the samples behave as the manual's table says", () => {
+describe.runIf(canRun)("the samples behave as the manual's tables say", () => {
   let results: ReadonlyMap<string, PromiseSettledResult<readonly string[]> | undefined>;
 
   beforeAll(async () => {
