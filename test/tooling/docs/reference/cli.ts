@@ -23,6 +23,18 @@ interface Shared {
 /** The commands that link to another command for the flags that both describe alike. */
 const flagModels: Readonly<Record<string, string>> = { maint: "drain", top: "members" };
 
+/** The sections of a help page that only summarise another page, and the link that replaces each. */
+const summaries: Readonly<Record<string, Readonly<Record<string, string>>>> = {
+  agent: {
+    "Event handlers": "[handler filters](handlers.md#filters)",
+    Configuration: "[configuration sources](configuration.md#sources-and-precedence)",
+  },
+  run: {
+    Readiness: "[readiness checks](../guides/containers.md#readiness-checks)",
+    Configuration: "[environment variables](configuration.md#environment-variables)",
+  },
+};
+
 export async function renderCli(): Promise<Sections> {
   const tree = await loadCommandTree(commandRegistry);
   const entries = flattenCommandTree(tree.toSorted((a, b) => (a.name < b.name ? -1 : 1)));
@@ -143,7 +155,7 @@ function renderCommand(
       : `Flags that set a [configuration key](configuration.md): ${[...links.values()].join(", ")}.`,
     shared.length > 0 ? `Shared flags: ${shared.join(", ")}.` : undefined,
     renderExamples(command),
-    epilogue && codeBlock("text", epilogue),
+    epilogue && renderEpilogue(name, epilogue),
   );
 }
 
@@ -156,6 +168,21 @@ function renderExamples({ examples, name, subcommands = [] }: CliCommand): strin
     .map(([title, args]) => `- ${prose(title)}: ${code(`gossipd ${args}`)}`);
   if (lines.length === 0) return "";
   return blocks(lines.length === 1 ? "Example:" : "Examples:", lines.join("\n"));
+}
+
+/** Throws if a section that {@link summaries} names is missing. */
+function renderEpilogue(name: string, epilogue: string): string {
+  const links = summaries[name] ?? {};
+  const titles = Object.keys(links);
+  const sections = epilogue.split(/^(?=\S)/m);
+  const kept = sections.filter((text) => !titles.some((title) => text.startsWith(`${title}:\n`)));
+  if (kept.length + titles.length !== sections.length) {
+    throw new Error(`the help of ${name} lacks one of the sections [${titles}]`);
+  }
+  return blocks(
+    kept.length > 0 ? codeBlock("text", kept.join("")) : undefined,
+    titles.length > 0 ? `See also ${Object.values(links).join(" and ")}.` : undefined,
+  );
 }
 
 /** Returns the flag's name and a link to its configuration key, or nothing if it has no key. */
