@@ -48,12 +48,12 @@ export const endpoints = Object.entries(paths).flatMap(([path, operations]) =>
 );
 
 export function renderHttpApi(): Sections {
-  const index = endpoints.map(({ name, operation }) => [
-    `[${code(name)}](#${name.toLowerCase().replaceAll(/[/.]/g, "").replace(" ", "-")})`,
-    prose(operation.summary),
-  ]);
+  const links = endpoints.map(
+    ({ name }) =>
+      `- [${code(name)}](#${name.toLowerCase().replaceAll(/[/.]/g, "").replace(" ", "-")})`,
+  );
   return {
-    index: table(["Endpoint", "Description"], index),
+    index: links.join("\n"),
     endpoints: blocks(...endpoints.map(renderEndpoint)),
   };
 }
