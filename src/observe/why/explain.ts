@@ -34,7 +34,13 @@ import type {
   ExplanationFormatter,
 } from "./diagnosis.ts";
 import { IncidentEvidence } from "./evidence.ts";
-import { findIncidents, type Incident, splitAfterLastReturn, splitBeforeLoss } from "./incident.ts";
+import {
+  findIncidents,
+  type Incident,
+  splitAfterLastReturn,
+  splitBeforeLoss,
+  splitBeforeUdpLoss,
+} from "./incident.ts";
 import type { MemberReport } from "./member-report.ts";
 import { buildTimeline, type TimelineRow } from "./timeline.ts";
 
@@ -120,7 +126,8 @@ function splitIncident(
   // A return does not explain why the member is absent again.
   const isReturn = cause === "restarted" || cause === "moved";
   const parts = isReturn ? splitAfterLastReturn(incident) : undefined;
-  return parts ?? (singleEventCauses.has(cause) ? splitBeforeLoss(incident, reports) : undefined);
+  if (parts !== undefined || !singleEventCauses.has(cause)) return parts;
+  return splitBeforeLoss(incident, reports) ?? splitBeforeUdpLoss(incident);
 }
 
 function isRelevant(

@@ -4,6 +4,7 @@ import type { WallTime } from "../event-history.ts";
 import {
   countEventOccurrences,
   getReportedEvents,
+  getReporterNames,
   type MemberReport,
   type MergedHistoryEntry,
   type ReportedEvent,
@@ -111,7 +112,7 @@ export function splitBeforeLoss(
   incident: Incident,
   reports: readonly MemberReport[],
 ): readonly Incident[] | undefined {
-  const { begin, events, isResolved } = incident;
+  const { events, isResolved } = incident;
   const lostAt = findLossTimes(incident).at(isResolved ? 0 : -1);
   if (lostAt === undefined) return undefined;
   const signsOfLife = [
@@ -121,15 +122,34 @@ export function splitBeforeLoss(
   const lastSeenAt = Math.max(...signsOfLife.filter((at) => at <= lostAt));
   // Repetitions that were merged count from their first occurrence.
   const index = events.findIndex(({ at }) => at > lastSeenAt || at >= lostAt);
+  // A new process can report its start before its peers notice that the old one is gone.
+  const hasStarted = events.slice(0, index).some(({ deed: event }) => event.kind === "started");
+  return isResolved && hasStarted ? undefined : splitAt(incident, index);
+}
+
+/**
+ * Splits an incident where, after the last lost probe, the member keeps acking over TCP only. Its agent
+ * was running then. One such ack for each prober is not enough, because that is also how a stall ends.
+ */
+export function splitBeforeUdpLoss(incident: Incident): readonly Incident[] | undefined {
+  const { events } = incident;
+  const lastLost = events.findLastIndex((event) => isProbe(event, "lost"));
+  const tcpAcks = events.slice(lastLost + 1).filter((event) => isProbe(event, "tcp"));
+  const [first] = tcpAcks;
+  const isRepeated = countEventOccurrences(tcpAcks) > getReporterNames(tcpAcks).length;
+  return first !== undefined && isRepeated ? splitAt(incident, events.indexOf(first)) : undefined;
+}
+
+/** Ends an incident before the event at `index`, and drops that part if it is insignificant. */
+function splitAt(incident: Incident, index: number): readonly Incident[] | undefined {
+  const { begin, events } = incident;
   const [earlier, later] = [events.slice(0, index), events.slice(index)];
   const [next] = later;
   if (index <= 0 || next === undefined) return undefined;
-  // A new process can report its start before its peers notice that the old one is gone.
-  if (isResolved && earlier.some(({ deed: event }) => event.kind === "started")) return undefined;
-  const loss = { ...incident, begin: getEventStartTime(next), events: later };
-  if (!isSignificant(earlier)) return [loss];
+  const rest = { ...incident, begin: getEventStartTime(next), events: later };
+  if (!isSignificant(earlier)) return [rest];
   const end = Math.max(...earlier.map(({ until }) => until));
-  return [{ begin, end, events: earlier, isResolved: true }, loss];
+  return [{ begin, end, events: earlier, isResolved: true }, rest];
 }
 
 /**
@@ -175,9 +195,11 @@ export function isJoinEvent({ deed: event }: MergedHistoryEntry): boolean {
   return event.kind === "started" || event.kind === "appeared";
 }
 
+function isProbe({ deed: event }: MergedHistoryEntry, outcome: "late" | "tcp" | "lost"): boolean {
+  return event.kind === "probe" && event.outcome === outcome;
+}
+
 function isSignificant(events: readonly MergedHistoryEntry[]): boolean {
-  const isOnlyLate = events.every(
-    ({ deed: event }) => event.kind === "probe" && event.outcome === "late",
-  );
+  const isOnlyLate = events.every((event) => isProbe(event, "late"));
   return !isOnlyLate || countEventOccurrences(events) > maxIgnoredLateAcks;
 }

@@ -309,6 +309,7 @@ const appeared: AgentEvent = {
   incarnation: 3,
 };
 const late = probe({ outcome: "late", took: 900 });
+const tcpOnly = probe({ outcome: "tcp", tcp: "acked" });
 const pause = [probe({ tcp: "silent" }), suspected("a"), cleared];
 const crash = [probe({ tcp: "refused" }), suspected("a"), gone("refused")];
 
@@ -338,6 +339,21 @@ test.for([
     title: "a pause, a crash and a restart",
     events: [...pause, ...crash, appeared],
     incidents: ["restarted at 3", "paused at 0"],
+  },
+  {
+    title: "a pause and blocked UDP",
+    events: [...pause, tcpOnly, tcpOnly],
+    incidents: ["udp-blocked at 3", "paused at 0"],
+  },
+  {
+    title: "a restart and blocked UDP",
+    events: [...crash, appeared, tcpOnly, tcpOnly],
+    incidents: ["udp-blocked at 4", "restarted at 0"],
+  },
+  {
+    title: "a pause that ends during a TCP probe",
+    events: [...pause, tcpOnly],
+    incidents: ["paused at 0"],
   },
   {
     title: "two restarts",
