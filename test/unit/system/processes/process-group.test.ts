@@ -1,7 +1,11 @@
 import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { expect, onTestFinished, test } from "vitest";
-import { catchesSignal } from "../../../../src/system/processes/process-group.ts";
+import {
+  catchesSignal,
+  findSignalRecipients,
+  signalProcess,
+} from "../../../../src/system/processes/process-group.ts";
 import { readProcFileSync } from "../../../../src/system/processes/processes.ts";
 import { eventually } from "../../../support/harness/waiting.ts";
 import { missingPrograms, reportSkip } from "../../../support/system/programs.ts";
@@ -48,5 +52,23 @@ sigwait(signals)`;
     // Yama can forbid even a parent to inspect its child. Every signal counts then.
     const isSetHidden = readProcFileSync(pid, "syscall") === undefined;
     expect(catchesSignal(pid, "SIGHUP")).toBe(isSetHidden);
+  },
+);
+
+test.skipIf(!canRun || missingPrograms("tini").length > 0).for([
+  ["nobody", "has no handler", "", "exec"],
+  ["tini", "has a handler", "$SIG{HUP} = sub {}", "exec"],
+  ["nobody", "has no handler and runs below a script", "", ""],
+  ["server", "has a handler and runs below a script", "$SIG{HUP} = sub {}", ""],
+] as const)(
+  "findSignalRecipients selects %s if the server below tini %s",
+  async ([recipient, , setUp, exec]) => {
+    const script = `${exec} perl -e '${setUp}; $| = 1; print $$; sleep 600'; true`;
+    const tini = spawn("tini", ["-s", "--", "sh", "-c", script], { detached: true });
+    const server = Number(await once(tini.stdout, "data"));
+    onTestFinished(() => void signalProcess(server, "SIGKILL"));
+    const { pid = 0 } = tini;
+    const expected = { nobody: [], tini: [pid], server: [server] }[recipient];
+    expect(findSignalRecipients(pid, "SIGHUP")).toEqual(expected);
   },
 );
