@@ -85,7 +85,8 @@ test("after docker compose down, the balancer does not start with the servers th
   expect((await project.exec("balancer", "cat web.cfg")).trim()).toBe("backend web");
   await project.compose("up", "-d");
   await waitForServers(project, 2);
-  expect((await waitForResponse()).status).toBe(200);
+  // The old worker, which has no servers, still answers once on the connection that fetch has kept.
+  await timeUntil("the new servers serve", async () => (await waitForResponse()).ok);
 });
 
 test("a second balancer that is started as in the tutorial serves its first request", async () => {
