@@ -31,7 +31,9 @@ test("the page shows the verdicts for HAProxy's servers during a drain, maintena
   const agents: Agent[] = [];
   const browser = await startBrowser();
   const start = async (name: string, host: number, ...args: readonly string[]) => {
-    const common = ["-profile=local", ...(host === 1 ? [] : [`-join=${ip(1)}`])];
+    // With this profile, a single attempt to join times out after a second.
+    const seed = host === 1 ? [] : [`-retry-join=${ip(1)}`, "-retry-interval=1s"];
+    const common = ["-profile=local", ...seed];
     agents.push(
       await Agent.start({ kind: "gossipd", name, ip: ip(host), args: [...common, ...args] }),
     );

@@ -169,8 +169,9 @@ describe.skipIf(missing.length > 0)("doctor with a managed HAProxy", () => {
     await web.child.kill();
     try {
       const result = await diagnoseRunning();
-      expect(listFailures(result)[0]).toMatch(
-        /^backend: server web\/\S+ at \S+: connection refused/,
+      // If HAProxy's own check has failed by now, the empty pool is reported first.
+      expect(listFailures(result)).toContainEqual(
+        expect.stringMatching(/^backend: server web\/\S+ at \S+: connection refused/),
       );
       expect(formatFindings(result)).toContain("start the service on web1");
     } finally {
