@@ -395,6 +395,24 @@ export const deliveryScenarios: readonly Scenario[] = [
     serf: ["failed c", "failed d", "failed e", "failed f", "user v1"],
   },
   {
+    title: "a new member sends an event while its membership updates exceed a packet",
+    hosts: 5,
+    isSlow: true,
+    extensions: ["Second packet"],
+    async run(lab) {
+      const args = [`-tag=padding=${"x".repeat(480)}`];
+      await lab.startCluster("abcd", { args });
+      await lab.join("e", { args });
+      await lab.send("e", "v1");
+      for (const name of "abcd") {
+        await lab.waitForEvents(name, "join e", "user v1");
+        await settle(lab, name);
+      }
+      return [..."abcd"].map((name) => lab.events(name, /^user| e$/).sort());
+    },
+    serf: Array(4).fill(["join e", "user v1"]),
+  },
+  {
     title: "a second agent joins under the name of a running member",
     hosts: 4,
     isSlow: true,
