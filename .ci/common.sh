@@ -45,7 +45,7 @@ apt_install() (
 # Installs the programs that the gate's tests run.
 install_gate_packages() {
   apt_install serf haproxy nginx-light libnginx-mod-stream openssl shellcheck socat busybox \
-    procps iproute2 curl bsdutils man-db systemd gcc libc6-dev libcap2-bin zsh jq libatomic1
+    procps iproute2 curl bsdutils man-db systemd gcc libc6-dev libcap2-bin zsh jq libatomic1 tini
   install_node "$shipped_node" "$node_prefix"
 }
 
