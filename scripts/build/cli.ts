@@ -10,6 +10,12 @@ import { bundleForNode, mapStacks } from "./node.ts";
 
 const entry = resolve("src/cli/main.ts");
 
+/**
+ * Each of these directories of `src` is a chunk of the agent, together with what it imports. Without a
+ * compile cache, the parser's memory for the largest file stays allocated: 2 MB more for a single chunk.
+ */
+const agentParts = ["serf", "handlers"];
+
 /** Scripts call these in loops, so all that they need is in the entry file. */
 const frequentCommands = ["health", "members"];
 
@@ -43,6 +49,8 @@ export function bundleCli(outdir: string): Promise<RolldownOutput> {
     output: {
       dir: `${outdir}/cli`,
       format: "cjs",
+      // The sources are ES modules, which are always strict.
+      strict: true,
       // The image runs these files with vm.Script, which supports `require` but not `import()`.
       dynamicImportInCjs: false,
       entryFileNames: "[name].cjs",
@@ -54,6 +62,7 @@ export function bundleCli(outdir: string): Promise<RolldownOutput> {
       },
       // Minifying saves 6 % of the agent's start-up CPU time and 1 MB of its memory.
       minify: true,
+      comments: false,
       // One other character would make V8 store the whole source with two bytes per character.
       charset: "ascii",
     },
@@ -62,25 +71,33 @@ export function bundleCli(outdir: string): Promise<RolldownOutput> {
 
 /**
  * Maps each module that the agent or a frequent command needs at start-up to the chunk "main",
- * "shared" or "agent". With the default chunks, the agent takes 9 % more CPU time to start.
+ * "shared", one of {@link agentParts} or "agent". With the default chunks, the agent takes 9 % more
+ * CPU time to start.
  */
 function assignChunks(context: ChunkingContext): ReadonlyMap<string, string> {
   const commands = context.getModuleInfo(resolve("src/cli/registry.ts"))?.dynamicallyImportedIds;
   if (!commands?.length) throw new Error("src/cli/registry.ts imports no commands");
-  const collectModules = (includesCommand: (name: string) => boolean): ReadonlySet<string> => {
-    const modules = new Set([
-      entry,
-      ...commands.filter((id) => includesCommand(basename(id, ".ts"))),
-    ]);
+  const addImports = (roots: readonly string[]): ReadonlySet<string> => {
+    const modules = new Set(roots);
     for (const id of modules) {
       for (const imported of context.getModuleInfo(id)?.importedIds ?? []) modules.add(imported);
     }
     return modules;
   };
+  const collectModules = (includesCommand: (name: string) => boolean): ReadonlySet<string> =>
+    addImports([entry, ...commands.filter((id) => includesCommand(basename(id, ".ts")))]);
   const clientModules = collectModules((name) => !agentCommands.includes(name));
+  const agentModules = [...collectModules((name) => name === "agent")];
+  // A part takes all the imports that no earlier chunk has, so the chunks cannot form a cycle.
+  const parts = agentParts.map((name) => {
+    const roots = agentModules.filter((id) => id.startsWith(`${resolve("src", name)}/`));
+    if (roots.length === 0) throw new Error(`the agent imports nothing from src/${name}`);
+    return { name: `agent-${name}`, modules: addImports(roots) };
+  });
+  const candidates = [{ name: "shared", modules: clientModules }, ...parts];
   const chunks = new Map<string, string>();
-  for (const id of collectModules((name) => name === "agent")) {
-    chunks.set(id, clientModules.has(id) ? "shared" : "agent");
+  for (const id of agentModules) {
+    chunks.set(id, candidates.find(({ modules }) => modules.has(id))?.name ?? "agent");
   }
   for (const id of collectModules((name) => frequentCommands.includes(name)))
     chunks.set(id, "main");
