@@ -35,10 +35,9 @@ const maxRerunWait: Millis = 60_000;
  */
 export function registerHandlerIntrospectionMethods(
   methods: IntrospectionRouter,
-  { hub, members }: HandlerTopicDeps,
+  deps: HandlerTopicDeps,
 ): () => HandlerStatus[] {
-  const { journal, pool } = hub;
-  const deps = { hub, members: pool ? () => pool.rotation.members : members };
+  const { journal } = deps.hub;
   const states = (): HandlerStatus[] =>
     deps.hub.scripts().map((script) => getHandlerState(deps, script));
   methods.on("handlers", () => ({ handlers: states(), journal: journal.path }));
@@ -47,10 +46,16 @@ export function registerHandlerIntrospectionMethods(
   return states;
 }
 
-function getHandlerState(
+/** Returns the members that a script's events describe: the pool's rotation, or the member list. */
+function listMembersFor(
   { hub, members }: HandlerTopicDeps,
-  configured: ConfiguredScript,
-): HandlerStatus {
+  script: ConfiguredScript,
+): readonly Member[] | undefined {
+  return hub.getQueueStatus(script).appliesPool ? hub.pool?.rotation.members : members();
+}
+
+function getHandlerState(deps: HandlerTopicDeps, configured: ConfiguredScript): HandlerStatus {
+  const { hub } = deps;
   const { filters, coversAllMemberEvents, kind, retries, script } = configured;
   const { journal } = hub;
   const { appliesPool, backoff, failedRunId, waiting } = hub.getQueueStatus(configured);
@@ -80,7 +85,7 @@ function getHandlerState(
     ...(retried && { retriedRun: toHandlerRun(retried) }),
     lastSuccessAt: success === undefined ? null : formatIsoTime(success),
     seen: coversAllMemberEvents
-      ? journal.getSeenMembers(script, isIdle ? members() : undefined)
+      ? journal.getSeenMembers(script, isIdle ? listMembersFor(deps, configured) : undefined)
       : null,
   };
 }
@@ -99,22 +104,20 @@ function selectRuns(journal: HandlerJournal, params: LogParams): readonly RunRec
   return matching.slice(Math.max(0, matching.length - limit));
 }
 
-async function rerun(
-  { hub, members }: HandlerTopicDeps,
-  params: RerunParams,
-): Promise<HandlerRerunResult> {
+async function rerun(deps: HandlerTopicDeps, params: RerunParams): Promise<HandlerRerunResult> {
+  const { hub } = deps;
   const { wait = 0 } = params;
   const record = findRunToRepeat(hub, params);
   const handler = hub
     .scripts()
     .find((script) => hub.journal.getHandlerRuns(script).includes(record));
   ensure(handler !== undefined, `handler '${record.script}' is no longer configured on this agent`);
-  const event =
-    handler.kind === "state" ? undefined : rebuildEventForRerun(record, members() ?? []);
+  const members = listMembersFor(deps, handler) ?? [];
+  const event = handler.kind === "state" ? undefined : rebuildEventForRerun(record, members);
   if (event !== undefined && "refusal" in event) {
     throw new OperatorError(`cannot rerun handler run ${record.id}: ${event.refusal}`);
   }
-  const successor = event && findSuccessor(event, members() ?? []);
+  const successor = event && findSuccessor(event, members);
   ensure(
     successor === undefined,
     `cannot rerun handler run ${record.id}: ${successor?.name} now has the address of a departed member, and the script could remove it`,

@@ -21,10 +21,16 @@ import { eventually } from "../../../support/harness/waiting.ts";
 import { createMember } from "../../../support/members.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
 
+interface TopicOptions {
+  readonly hasPool?: boolean;
+  readonly path?: string;
+  readonly view?: readonly Member[];
+}
+
 /** Creates a hub that runs real scripts, with the handler methods registered. */
 function setUpTopics(
   handlers: readonly string[],
-  { path, view = [] }: { readonly path?: string; readonly view?: readonly Member[] } = {},
+  { hasPool = false, path, view = [] }: TopicOptions = {},
 ) {
   let members: readonly Member[] | undefined = view;
   const now = (): number => performance.now();
@@ -34,7 +40,7 @@ function setUpTopics(
     wallClock: () => Date.now(),
     path,
   });
-  const fixture = createTestHub(handlers, { journal, members: () => members });
+  const fixture = createTestHub(handlers, { hasPool, journal, members: () => members });
   const methods = new IntrospectionRouter();
   registerHandlerIntrospectionMethods(methods, { hub: fixture.hub, members: () => members });
   return {
@@ -353,4 +359,19 @@ test("refuses to rerun a departure once another member has taken over the addres
   hub.dispatch(memberEvent("member-failed", failedMember("old")));
   await waitForRuns(1);
   await expect(request("handlers-rerun", { id: 1 })).rejects.toThrow("new now has the address");
+});
+
+test("beside a pool, compares and reruns a background handler's events with the member list", async () => {
+  const { hub, request, waitForRuns } = setUpTopics(["background:*=true"], {
+    hasPool: true,
+    view: [createMember("worker")],
+  });
+  hub.dispatch(joined("worker"));
+  await waitForRuns(1);
+  const { handlers } = await request("handlers", {});
+  expect(handlers).toMatchObject([{ seen: { present: 1, gone: [], unknown: [] } }]);
+  expect(await request("handlers-rerun", { id: 1, wait: 60_000 })).toMatchObject({
+    nodes: ["worker"],
+    run: { result: "ok" },
+  });
 });

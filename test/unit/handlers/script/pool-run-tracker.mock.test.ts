@@ -60,5 +60,5 @@ test("finds a process that is forked during the scan", async () => {
   const host = createHost(init, leftover);
   vi.mocked(listPids).mockReturnValueOnce(new Set([init.pid]));
   vi.mocked(findClientProcess).mockResolvedValue(leftover);
-  expect(await host.request()).toEqual({ kind: "background" });
+  expect(await host.request()).toEqual({ kind: "leftover" });
 });
