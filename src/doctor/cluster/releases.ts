@@ -2,10 +2,10 @@ import { compareStrings, sortEntriesByKey } from "../../base/text/compare-string
 import { formatTruncatedList, pluralize } from "../../base/text/format-text.ts";
 import { type Finding, FindingCollector } from "../finding.ts";
 
-/** The release of each gossipd agent that has responded, or undefined if it is too old to name it. */
+/** The release of each gossipd agent that has responded, or undefined if it has named none. */
 export type MemberReleases = ReadonlyMap<string, string | undefined>;
 
-const unnamedRelease = "2.0.0 or earlier";
+const unnamedRelease = "an unknown release";
 
 /** Maximum number of releases, and of members for each, to list. */
 const maxListed = 8;
@@ -20,7 +20,10 @@ export function checkReleases(
   releases: MemberReleases,
 ): readonly Finding[] {
   const findings = new FindingCollector("members", "releases");
-  const getRelease = (name: string): string => releases.get(name) ?? unnamedRelease;
+  const getRelease = (name: string): string => {
+    const release = releases.get(name);
+    return release === undefined ? unnamedRelease : `gossipd ${release}`;
+  };
   const formatNames = (names: readonly string[]): string => formatTruncatedList(names, maxListed);
   const responders = [...releases.keys()].sort(compareStrings);
   const [first] = responders;
@@ -37,15 +40,12 @@ export function checkReleases(
     getRelease,
   );
   if (others.size === 0)
-    return findings.ok(`gossipd ${release} on ${pluralize(responders.length, "member")}${note}`);
+    return findings.ok(`${release} on ${pluralize(responders.length, "member")}${note}`);
   const groups = sortEntriesByKey(others)
     .slice(0, maxListed)
     .map(([other, names]) => `${other} on ${formatNames(names)}`);
-  return findings.warn(
-    `${reference} runs gossipd ${release}, but there is ${groups.join("; ")}${note}`,
-    {
-      cause: "a rolling upgrade is in progress, or has missed some members",
-      remedy: "upgrade the members that run an older release",
-    },
-  );
+  return findings.warn(`${reference} runs ${release}, but there is ${groups.join("; ")}${note}`, {
+    cause: "a rolling upgrade is in progress, or has missed some members",
+    remedy: "upgrade the members that run an older release",
+  });
 }

@@ -9,7 +9,7 @@ import {
   maxHoldTime,
   type StreamOutcome,
 } from "../../transport/stream-manager.ts";
-import { createWatchPing, isHoldAck, portRequestSeq, readObservedPort } from "../watch-messages.ts";
+import { createWatchPing, isHoldAck, readObservedPort } from "../watch-messages.ts";
 
 /**
  * How a connection is kept open.
@@ -108,8 +108,8 @@ export class HeldConnection {
     const { host, local, streams } = this.#ctx;
     // The jitter spreads the renewals of connections that were opened together.
     const deadline = now + lifetimes[mode] * (1 - host.random.next() / 10);
-    const ping =
-      mode === "idle" ? undefined : createWatchPing(portRequestSeq, this.#name, local.name);
+    // The connection carries only this ping, so any sequence number identifies its ack.
+    const ping = mode === "idle" ? undefined : createWatchPing(1, this.#name, local.name);
     // Until the ping is acked, any program may have accepted the connection.
     let isMemberListening = mode === "idle";
     const stream = streams.hold(this.address, ping, deadline, (time, outcome) => {

@@ -13,11 +13,13 @@ test.for([
   },
   {
     releases: { self: "3.0.0", a: undefined, b: "3.1.0" },
-    finding: "warn: self runs gossipd 3.0.0, but there is 2.0.0 or earlier on a; 3.1.0 on b",
+    finding:
+      "warn: self runs gossipd 3.0.0, but there is an unknown release on a; gossipd 3.1.0 on b",
   },
   {
     releases: { a: "3.0.0", b: "3.1.0" },
-    finding: "warn: a runs gossipd 3.0.0, but there is 3.1.0 on b; Serf or no response: self",
+    finding:
+      "warn: a runs gossipd 3.0.0, but there is gossipd 3.1.0 on b; Serf or no response: self",
   },
   { releases: {}, finding: expect.stringMatching(/^skipped: not checked/) },
 ])("reports $finding", ({ finding, releases }) => {

@@ -8,10 +8,7 @@ import {
 } from "../../../../../src/swim/config.ts";
 import { createSwimContext, type SwimContext } from "../../../../../src/swim/context.ts";
 import { CrashDetector } from "../../../../../src/swim/extensions/crash-detection/crash-detector.ts";
-import {
-  createWatchPing,
-  portRequestSeq,
-} from "../../../../../src/swim/extensions/watch-messages.ts";
+import { createWatchPing } from "../../../../../src/swim/extensions/watch-messages.ts";
 import type { StreamId } from "../../../../../src/swim/host.ts";
 import type { SwimMember } from "../../../../../src/swim/members/member.ts";
 import { handleDeadMessage } from "../../../../../src/swim/suspect-dead.ts";
@@ -205,8 +202,8 @@ test("starts no check for a Serf agent if the connection to another member is pr
   expect(takeRelayRequests(node)).toEqual([]);
 });
 
-test("reports the source port to a watcher that asks for it", () => {
-  const { reply } = SwimHarness.started().request(createWatchPing(portRequestSeq, "me", "m2"));
+test("reports the source port to a watcher", () => {
+  const { reply } = SwimHarness.started().request(createWatchPing(1, "me", "m2"));
   expect(reply).toEqual(holdAck(40_000));
 });
 
