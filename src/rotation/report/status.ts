@@ -255,7 +255,7 @@ const virtualIp = json.object({
 /**
  * The load balancer's complete status, as shown by `lb status` and stored in `status.json`.
  *
- * Times are ISO 8601 in UTC. Unknown values are null, so every key is always present.
+ * Times are ISO 8601 in UTC. Unknown values are null. Only the keys marked as optional can be absent.
  */
 export const lbStatusSchema = json.component("LbStatus", "The status of all balancers.", {
   /** Time at which the status was captured. */
