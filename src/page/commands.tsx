@@ -1,5 +1,6 @@
 import type { JSX } from "preact";
 import { useRef, useState } from "preact/hooks";
+import { isLoopbackAddress } from "../base/cluster/ip-ranges.ts";
 import { shellQuoteIfNeeded } from "../base/text/shell-words.ts";
 import type { LocalAgentInfo } from "../observe/member-info.ts";
 
@@ -24,7 +25,7 @@ export function suggestWhyCommand(agent: AgentInfo, member: string): SuggestedCo
   if (rpc === "" || /^-|\p{C}/u.test(member)) return undefined;
   const address = rpc === "127.0.0.1:7373" ? "" : ` -rpc-addr=${shellQuoteIfNeeded(rpc)}`;
   return {
-    where: isOnLoopback(rpc)
+    where: isLoopbackAddress(rpc)
       ? `Run on the same host as ${name}:`
       : `Run on a host that can reach ${rpc}:`,
     command: `gossipd why${address} ${shellQuoteIfNeeded(member)}`,
@@ -48,7 +49,7 @@ export function suggestJoinCommand({
     keyHints.push(
       "Encryption is not enforced yet. Use the same key and encrypt_verify settings as this agent.",
     );
-  if (!isOnLoopback(address)) {
+  if (!isLoopbackAddress(address)) {
     return {
       where: "Run on another host:",
       command: `gossipd agent${profileFlag} -join=${shellQuoteIfNeeded(address)}`,
@@ -64,10 +65,6 @@ export function suggestJoinCommand({
       `${address} is a loopback address. To let other hosts join, restart this agent with -bind set to a routable address.`,
     ],
   };
-}
-
-function isOnLoopback(address: string): boolean {
-  return /^(?:127\.|localhost:|\[::1\]:)/.test(address);
 }
 
 /** Returns the same address with the port increased by one. */

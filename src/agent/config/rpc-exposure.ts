@@ -1,5 +1,4 @@
-import { parseIp } from "../../base/cluster/address.ts";
-import { isLoopbackIp } from "../../base/cluster/ip-ranges.ts";
+import { isLoopbackHost } from "../../base/cluster/ip-ranges.ts";
 import type { Settings } from "./settings.ts";
 
 /** Whether the RPC listener accepts unauthenticated connections from other hosts. */
@@ -9,7 +8,5 @@ export function isRpcExposedWithoutAuth({
 }: Pick<Settings, "rpcAddr" | "rpcAuth">): boolean {
   if (rpcAddr === "" || rpcAuth !== "") return false;
   const [, v6, host = v6] = /^(?:\[(.*)\]|([^:]*)):[^:]+$/.exec(rpcAddr) ?? [];
-  if (host === undefined) return false;
-  const ip = parseIp(host);
-  return ip === undefined ? host !== "localhost" : !isLoopbackIp(ip);
+  return host !== undefined && !isLoopbackHost(host);
 }

@@ -1,5 +1,5 @@
 import { formatIp, parseIp } from "../../base/cluster/address.ts";
-import { isLoopbackIp, isUnspecifiedIp } from "../../base/cluster/ip-ranges.ts";
+import { isLoopbackHost, isUnspecifiedIp } from "../../base/cluster/ip-ranges.ts";
 import { runIgnoringOperatorError } from "../../base/errors.ts";
 import type { WarningCallback } from "../../base/json/ignored-json.ts";
 import { isAmbiguousUid } from "../../system/processes/user-namespace.ts";
@@ -85,11 +85,6 @@ function describeKeyAccess(rpcAddr: string): string {
   return listener !== undefined && isWildcardHost(listener.host)
     ? `${rule}, and only with -rpc-addr 127.0.0.1:${listener.port}`
     : rule;
-}
-
-function isLoopbackHost(host: string): boolean {
-  const ip = parseIp(host);
-  return ip === undefined ? host === "localhost" : isLoopbackIp(ip);
 }
 
 function isWildcardHost(host: string): boolean {

@@ -1,12 +1,8 @@
 import { formatAddress, formatIp } from "../../base/cluster/address.ts";
+import { isLoopbackAddress, isLoopbackHost } from "../../base/cluster/ip-ranges.ts";
 import type { Member } from "../../base/cluster/member.ts";
 import { type Finding, FindingCollector } from "../finding.ts";
 import { listLocalIps } from "../host/ports.ts";
-
-/** Whether an IP address, with or without a port, is a loopback address. */
-export function isLoopbackHost(text: string): boolean {
-  return /^127\.|^::1$|^\[::1\]/.test(text);
-}
 
 /** Whether an IP address belongs to another host. */
 export function isRemoteHost(host: string): boolean {
@@ -23,8 +19,8 @@ export function checkLocalLoopback(
   bound: string | undefined,
 ): readonly Finding[] {
   const advertised = getAdvertisedAddress(self, members);
-  const isBound = bound !== undefined && isLoopbackHost(bound);
-  if (!isBound && !isLoopbackHost(advertised)) return [];
+  const isBound = bound !== undefined && isLoopbackAddress(bound);
+  if (!isBound && !isLoopbackAddress(advertised)) return [];
   const remote = members.find(
     ({ address, name, status }) =>
       name !== self && status !== "left" && isRemoteHost(formatIp(address.ip)),

@@ -390,6 +390,16 @@ describe("wait -lb-applied", () => {
     expect(result.stdout).toBe("Condition not met: lb disagrees with the agent's member list\n");
   });
 
+  test("does not wait for a member whose balancer tag is empty", async () => {
+    const members = [lb, createMember("a", { tags: { balancer: "" } })];
+    const fakeAgent = await startFakeAgent(...members);
+    fakeAgent.api.onQuery = createResponder({ lb: members }, { lb: {} });
+    expect(await runCliCommand(fakeAgent, "wait", "-lb-applied", "-timeout=0")).toMatchObject({
+      code: 0,
+      stdout: "1 load balancer in sync\n",
+    });
+  });
+
   test("does not succeed if a balancer does not report whether a member receives traffic", async () => {
     const fakeAgent = await startFakeAgent(...all);
     const respond = createResponder({ lb: all }, { lb: { condition: "waiting" } });

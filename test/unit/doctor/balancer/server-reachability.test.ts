@@ -165,6 +165,20 @@ test("parses listening sockets from /proc/net/tcp", () => {
   expect(getPortListenStatus(undefined, 8080)).toMatchObject({ listens: "unknown" });
 });
 
+test("counts the host name's address and the resolvers of Docker and systemd as loopback", () => {
+  const listeners = [
+    { ip: "127.0.1.1", port: 8080, inode: "1" },
+    { ip: "127.0.0.11", port: 41_000, inode: "2" },
+    { ip: "127.0.0.53", port: 53, inode: "3" },
+    { ip: "10.0.0.2", port: 9090, inode: "4" },
+  ];
+  expect(getPortListenStatus(listeners, 8080)).toEqual({
+    port: 8080,
+    listens: "loopback",
+    others: [9090],
+  });
+});
+
 test("parses IPv6 and IPv4-mapped listening sockets", () => {
   const line = (address: string) =>
     `   0: ${address}:1F90 00000000000000000000000000000000:0000 0A 0:0 00:0 0 0 0 7 1\n`;

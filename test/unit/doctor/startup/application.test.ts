@@ -157,7 +157,7 @@ test.for(["http", "https"])("accepts a private port for a slow %s check", async 
   );
   const checks = [{ kind: "http", target: `${scheme}://127.0.0.1:${port}/` }];
   const state = { phase: "running", pid: child.pid, checks, isDegraded: true, complaint: "late" };
-  expect(summarizeFindings(await runCheck(state, servicePort))).toEqual([
+  expect(summarizeFindings(await runCheck(state, servicePort, { advertised: ip }))).toEqual([
     "warn: running but slow: late",
   ]);
 });
@@ -179,15 +179,31 @@ test("names the address of an application that a check on loopback cannot reach,
   const { port } = sidecar.address();
   const { child } = await spawnListener(ip, `net.createServer().listen(${port}, "${ip}");`);
   const state = { phase: "running", pid: child.pid, checks: [tcpCheck(port)], complaint: "failed" };
-  expect(summarizeFindings(await runCheck(state, port))).toEqual([
+  expect(summarizeFindings(await runCheck(state, port, { advertised: ip }))).toEqual([
     "fail: running but not ready: failed",
   ]);
 
   await once(sidecar.close(), "close");
-  const report = formatProblems(await runCheck(state, port));
+  const report = formatProblems(await runCheck(state, port, { advertised: ip }));
   expect(report).toContain(`listening on port ${port} on ${ip} only`);
   expect(report).toContain("HOSTNAME=0.0.0.0");
   expect(report).toContain(`use ${ip}:${port} in the readiness check`);
+});
+
+test("reports an application on another loopback address, and does not suggest that address", async () => {
+  const { child, port } = await spawnListener(freshIp());
+  const state = { phase: "running", pid: child.pid, checks: [tcpCheck(port)], complaint: "failed" };
+  const report = formatProblems(await runCheck(state, port));
+  expect(report).toContain(`listening on port ${port} on loopback only`);
+  expect(report).not.toContain("in the readiness check");
+});
+
+test("does not suggest a port on loopback for the port tag", async () => {
+  const { child, port } = await spawnListener("127.0.0.1");
+  const state = { phase: "running", pid: child.pid, checks: [tcpCheck(port)], isReady: true };
+  const report = formatProblems(await runCheck(state, closedPort, { advertised: freshIp() }));
+  expect(report).toContain("it listens on loopback only");
+  expect(report).not.toContain("-set port=");
 });
 
 test.for([
