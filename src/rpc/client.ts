@@ -179,11 +179,12 @@ export class RpcClient {
    * failed, and rejects only if the agent sent no report.
    */
   async keys(operation: KeyOperation, key = ""): Promise<KeyReport> {
-    const { cluster } = this.#connection.timeouts;
+    // The agent installs a key again before it uses it.
+    const timeout = this.#connection.timeouts.cluster * (operation === "use" ? 2 : 1);
     const { error, body } =
       operation === "list"
-        ? await this.#connection.sendRequest("list-keys", undefined, cluster)
-        : await this.#connection.sendRequest(`${operation}-key`, key, cluster);
+        ? await this.#connection.sendRequest("list-keys", undefined, timeout)
+        : await this.#connection.sendRequest(`${operation}-key`, key, timeout);
     if (body === undefined) throw toRpcError(error);
     return { ...body, error: error === "" ? undefined : error };
   }
