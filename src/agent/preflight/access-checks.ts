@@ -2,7 +2,7 @@ import { formatIp, parseIp } from "../../base/cluster/address.ts";
 import { isLoopbackHost, isUnspecifiedIp } from "../../base/cluster/ip-ranges.ts";
 import { runIgnoringOperatorError } from "../../base/errors.ts";
 import type { WarningCallback } from "../../base/json/ignored-json.ts";
-import { isAmbiguousUid } from "../../system/processes/user-namespace.ts";
+import { isAmbiguousUid, isInRootlessPodman } from "../../system/processes/user-namespace.ts";
 import type { Settings } from "../config/settings.ts";
 import {
   findSourceAddressForSeeds,
@@ -56,14 +56,15 @@ export async function checkGossipAddress(settings: Settings, warn: WarningCallba
 }
 
 /** Returns the limits on other hosts and users that follow from the settings. They are not mistakes. */
-export function listAccessNotes(settings: Settings): readonly string[] {
+export function listAccessNotes(
+  settings: Settings,
+  isRootlessPodman = isInRootlessPodman(),
+): readonly string[] {
   const notes: string[] = [];
   for (const address of settings.httpAddr) {
     const listener = runIgnoringOperatorError(() => parseHttpAddress(address));
     if (listener?.kind !== "tcp" || isLoopbackHost(listener.host)) continue;
-    const exception = isWildcardHost(listener.host)
-      ? `; this host counts as another unless it connects to 127.0.0.1:${listener.port}`
-      : "";
+    const exception = describeOwnHostException(listener, isRootlessPodman);
     notes.push(
       settings.httpToken === ""
         ? `Note: other hosts can read only /metrics, /healthz and /readyz at http_addr ${address}; set http_token if they need the status page or the API${exception}`
@@ -72,18 +73,32 @@ export function listAccessNotes(settings: Settings): readonly string[] {
   }
   // Only a keyring file keeps a new key, so only its users rotate keys.
   if (settings.keyringFile !== "" && settings.rpcAuth === "")
-    notes.push(`Note: without rpc_auth, ${describeKeyAccess(settings.rpcAddr)}`);
+    notes.push(`Note: without rpc_auth, ${describeKeyAccess(settings.rpcAddr, isRootlessPodman)}`);
   return notes;
 }
 
-function describeKeyAccess(rpcAddr: string): string {
+function describeOwnHostException(
+  { host, port }: { readonly host: string; readonly port: number },
+  isRootlessPodman: boolean,
+): string {
+  if (isWildcardHost(host))
+    return `; this host counts as another unless it connects to 127.0.0.1:${port}`;
+  return isRootlessPodman
+    ? `; in rootless Podman, this container counts as another host too, unless you add the http_addr 127.0.0.1:${port} and connect to that`
+    : "";
+}
+
+function describeKeyAccess(rpcAddr: string, isRootlessPodman: boolean): string {
   const uid = process.geteuid?.();
   if (uid !== undefined && isAmbiguousUid(uid))
     return `user ${uid} cannot run gossipd keys, because in this user namespace every unmapped user has that ID`;
   const rule = "only root and the agent's user can run gossipd keys";
   const listener = runIgnoringOperatorError(() => splitHostAndRequiredPort(rpcAddr));
-  return listener !== undefined && isWildcardHost(listener.host)
-    ? `${rule}, and only with -rpc-addr 127.0.0.1:${listener.port}`
+  if (listener === undefined || isLoopbackHost(listener.host)) return rule;
+  if (isWildcardHost(listener.host))
+    return `${rule}, and only with -rpc-addr 127.0.0.1:${listener.port}`;
+  return isRootlessPodman
+    ? `nobody can run gossipd keys, because in rootless Podman rpc_addr ${rpcAddr} cannot tell this container from other hosts; set rpc_auth, or set rpc_addr to 0.0.0.0:${listener.port} and use -rpc-addr 127.0.0.1:${listener.port}`
     : rule;
 }
 

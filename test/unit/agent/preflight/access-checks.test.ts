@@ -20,5 +20,14 @@ test.for([
   { changes: { keyringFile: "keys.json", rpcAuth: "t" }, note: undefined },
 ])("notes $note for $changes", ({ changes, note }) => {
   const expected = note === undefined ? [] : [expect.stringContaining(note)];
-  expect(listAccessNotes({ ...defaults, ...changes })).toEqual(expected);
+  expect(listAccessNotes({ ...defaults, ...changes }, false)).toEqual(expected);
+});
+
+test.for([
+  { changes: { httpAddr: ["10.89.0.2:7380"] }, note: "add the http_addr 127.0.0.1:7380" },
+  { changes: { keyringFile: "k", rpcAddr: "10.89.0.2:73" }, note: "nobody can run gossipd keys" },
+])("notes $note for $changes only in rootless Podman", ({ changes, note }) => {
+  const settings = { ...defaults, ...changes };
+  expect(listAccessNotes(settings, true)).toEqual([expect.stringContaining(note)]);
+  expect(listAccessNotes(settings, false).join()).not.toContain("Podman");
 });

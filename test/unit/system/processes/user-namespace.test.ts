@@ -1,5 +1,8 @@
 import { expect, test } from "vitest";
-import { isAmbiguousUid } from "../../../../src/system/processes/user-namespace.ts";
+import {
+  isAmbiguousUid,
+  isInRootlessPodman,
+} from "../../../../src/system/processes/user-namespace.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
 
 const whole = "         0          0 4294967295\n";
@@ -21,5 +24,21 @@ test.for([
       ...(map !== undefined && { "proc/self/uid_map": map }),
     });
     expect(isAmbiguousUid(uid, root)).toBe(isAmbiguous);
+  },
+);
+
+test.for([
+  { hasMarker: true, container: undefined, map: rootless, expected: true },
+  { hasMarker: false, container: "podman", map: rootless, expected: true },
+  { hasMarker: true, container: "podman", map: whole, expected: false },
+  { hasMarker: false, container: "lxc", map: rootless, expected: false },
+])(
+  "isInRootlessPodman is $expected with marker $hasMarker, container=$container and the map $map",
+  ({ container, expected, hasMarker, map }) => {
+    const root = tempDir({
+      "proc/self/uid_map": map,
+      ...(hasMarker && { "run/.containerenv": "" }),
+    });
+    expect(isInRootlessPodman(root, { container })).toBe(expected);
   },
 );
