@@ -19,11 +19,25 @@ interface QueuedMessage {
   pending: readonly [MessageDelivery, ...MessageDelivery[]];
 }
 
+/**
+ * One handler's deliveries of the messages that have the same takers. These pass through the handlers
+ * in the same way, so the first that is queued stands for all behind it, however many there are.
+ */
+interface Lane {
+  /** The handlers at the time of arrival. A reload can pass the deliveries on to their successors. */
+  readonly takers: readonly Handler[];
+  readonly handler: Handler;
+  /** Oldest first. A lane without deliveries is removed. */
+  readonly deliveries: MessageDelivery[];
+  payloadBytes: number;
+}
+
 /** The pending user events, or the pending queries, of all handlers in the order of their arrival. */
 export class MessageQueue {
   /** By the `eventId` of their deliveries. */
   readonly messages = new Map<number, QueuedMessage>();
-  readonly #all = new Set<MessageDelivery>();
+  readonly #all = new Map<MessageDelivery, Lane>();
+  readonly #lanes = new Set<Lane>();
   readonly #started = new Set<MessageDelivery>();
   #payloadBytes = 0;
   /** The time of the newest message that an ordered handler, and that any handler, has started. */
@@ -31,11 +45,27 @@ export class MessageQueue {
 
   /** Whether a handler has yet to start its first attempt at a message. */
   get hasQueued(): boolean {
-    return this.list().some(({ state }) => state === "queued");
+    return this.#all.keys().some(isQueued);
   }
 
   list(): readonly MessageDelivery[] {
-    return [...this.#all];
+    return [...this.#all.keys()];
+  }
+
+  /**
+   * Lists the messages at the front of each lane, up to its first queued delivery, oldest first. Only
+   * these can start or hold up another. The messages up to `afterEventId` are disregarded.
+   */
+  listFront(afterEventId = 0): QueuedMessage[] {
+    const eventIds = new Set<number>();
+    for (const { deliveries } of this.#lanes) {
+      for (const delivery of deliveries) {
+        if (delivery.eventId <= afterEventId) continue;
+        eventIds.add(delivery.eventId);
+        if (isQueued(delivery)) break;
+      }
+    }
+    return [...eventIds].sort((a, b) => a - b).flatMap((id) => this.messages.get(id) ?? []);
   }
 
   /** Lists the deliveries whose first attempt has failed. */
@@ -68,13 +98,22 @@ export class MessageQueue {
     if (!isNonEmpty(pending)) return;
     const scripts = new Set(handlers.filter(isOrdered).map(({ script }) => script));
     this.messages.set(arrival.eventId, { scripts, pending });
-    for (const delivery of pending) this.#all.add(delivery);
+    for (const delivery of pending) {
+      const lane = this.#findOrAddLane(handlers, delivery.handler);
+      lane.deliveries.push(delivery);
+      lane.payloadBytes += event.payload.length;
+      this.#all.set(delivery, lane);
+    }
     this.#payloadBytes += event.payload.length;
   }
 
   remove(delivery: MessageDelivery): void {
     const message = this.messages.get(delivery.eventId);
-    if (message === undefined) return;
+    const lane = this.#all.get(delivery);
+    if (message === undefined || lane === undefined) return;
+    lane.deliveries.splice(lane.deliveries.indexOf(delivery), 1);
+    lane.payloadBytes -= delivery.event.payload.length;
+    if (lane.deliveries.length === 0) this.#lanes.delete(lane);
     this.#all.delete(delivery);
     this.#started.delete(delivery);
     const rest = message.pending.filter((other) => other !== delivery);
@@ -89,13 +128,35 @@ export class MessageQueue {
   /** Returns the oldest queued delivery of each script that is over a limit. */
   listExcess(): readonly MessageDelivery[] {
     if (!isOverLimit(this.messages.size, this.#payloadBytes)) return [];
-    const byScript = groupBy(this.#all, ({ handler }) => handler.script);
-    return [...byScript.values()].flatMap((deliveries) => {
-      const bytes = deliveries.reduce((sum, { event }) => sum + event.payload.length, 0);
-      if (!isOverLimit(deliveries.length, bytes)) return [];
-      return deliveries.find(({ state }) => state === "queued") ?? [];
+    // After a reload has edited a command, only a lane's running delivery still has the old one.
+    const byScript = groupBy(this.#lanes, ({ deliveries }) => deliveries.at(-1)?.handler.script);
+    return [...byScript.values()].flatMap((lanes) => {
+      const count = lanes.reduce((sum, { deliveries }) => sum + deliveries.length, 0);
+      const bytes = lanes.reduce((sum, { payloadBytes }) => sum + payloadBytes, 0);
+      if (!isOverLimit(count, bytes)) return [];
+      const queued = lanes.flatMap(({ deliveries }) => deliveries.find(isQueued) ?? []);
+      return queued.sort((a, b) => a.eventId - b.eventId)[0] ?? [];
     });
   }
+
+  #findOrAddLane(takers: readonly Handler[], handler: Handler): Lane {
+    const isMatch = (lane: Lane): boolean =>
+      lane.handler === handler &&
+      lane.takers.length === takers.length &&
+      lane.takers.every((taker, index) => taker === takers[index]);
+    const lane = this.#lanes.values().find(isMatch) ?? {
+      takers,
+      handler,
+      deliveries: [],
+      payloadBytes: 0,
+    };
+    this.#lanes.add(lane);
+    return lane;
+  }
+}
+
+function isQueued({ state }: MessageDelivery): boolean {
+  return state === "queued";
 }
 
 function isOverLimit(messages: number, payloadBytes: number): boolean {

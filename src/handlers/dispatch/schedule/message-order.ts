@@ -4,6 +4,7 @@ import { type DispatchContext, findLockHolder, immediately } from "../context.ts
 import type { Delivery, MessageDelivery } from "../delivery.ts";
 import { type Handler, isOrdered } from "../handler.ts";
 import { isEventHandlerSpec } from "../handler-spec.ts";
+import type { MessageQueue } from "../queue/message-queue.ts";
 import type { CompletedRun } from "../script-runner.ts";
 
 /** How long after a script's exit its next user event waits for what it has left running. */
@@ -15,7 +16,10 @@ interface BackgroundWait {
   readonly until: Instant;
 }
 
-/** Decides when a user event or query may start. */
+/**
+ * Decides when a user event or query may start. The queues can be long, and are searched before every
+ * run, so it looks only at their fronts.
+ */
 export class MessageOrder {
   readonly #ctx: DispatchContext;
   /** Oldest first. */
@@ -46,13 +50,18 @@ export class MessageOrder {
     const stalledScripts = new Set(retrying.map(({ handler }) => handler.script));
     // The scripts that have finished all older events in progress. Undefined if there is no such event.
     let caughtUp: readonly string[] | undefined;
-    for (const { pending: all, scripts } of user.messages.values()) {
-      const pending = listOrdered(all);
+    let front = user.listFront();
+    for (let message = front.shift(); message !== undefined; message = front.shift()) {
+      const { scripts } = message;
+      const pending = listOrdered(message.pending);
       const [next] = pending;
       if (next === undefined) continue;
       const unfinished = pending.map(({ handler }) => handler.script);
       if (stalledScripts.has(next.handler.script)) {
+        if (unfinished.every((script) => stalledScripts.has(script))) continue;
         for (const script of unfinished) stalledScripts.add(script);
+        // The events that these scripts get from here on are stalled too, unlike the older ones.
+        front = user.listFront(next.eventId);
         continue;
       }
       if (caughtUp === undefined || caughtUp.includes(next.handler.script)) yield next;
@@ -73,7 +82,7 @@ export class MessageOrder {
     yield* listOrdered(this.#ctx.backlog.query.listRetrying());
 
     const scriptsWithOlderQuery = new Set<string>();
-    for (const { pending } of this.#ctx.backlog.query.messages.values()) {
+    for (const { pending } of this.#ctx.backlog.query.listFront()) {
       let awaitsEarlierHandler = false;
       for (const query of listOrdered(pending).filter(({ isOnFirstAttempt }) => isOnFirstAttempt)) {
         const { handler } = query;
@@ -89,14 +98,10 @@ export class MessageOrder {
    * waits for the retry of an older one, and a query does not.
    */
   *#listForBackground(): Iterable<MessageDelivery> {
-    const { backlog, handlers } = this.#ctx;
-    // The queues can be long, and are searched before every run.
-    if (!handlers.list.some(({ isBackground }) => isBackground)) return;
-    const isBackground = ({ handler }: MessageDelivery): boolean => handler.isBackground;
-    const userEvents = backlog.user.list().filter(isBackground);
-    for (const [oldest] of groupBy(userEvents, ({ handler }) => handler.group).values())
+    const { query, user } = this.#ctx.backlog;
+    for (const [oldest] of groupBy(listBackground(user), ({ handler }) => handler.group).values())
       yield oldest;
-    yield* backlog.query.list().filter(isBackground);
+    yield* listBackground(query);
   }
 
   /** Two deploys must not overlap because the first runs in the background. Serf waits without a limit. */
@@ -140,6 +145,11 @@ export class MessageOrder {
       .filter(isEventHandlerSpec)
       .some((spec) => spec.script === script && ["*", "user"].includes(spec.filter.kind));
   }
+}
+
+function listBackground(queue: MessageQueue): readonly MessageDelivery[] {
+  const deliveries = queue.listFront().flatMap(({ pending }) => pending);
+  return deliveries.filter(({ handler }) => handler.isBackground);
 }
 
 function listOrdered(deliveries: readonly MessageDelivery[]): readonly MessageDelivery[] {
