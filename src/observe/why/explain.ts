@@ -33,6 +33,7 @@ import type {
   DiagnosisRuleResult,
   ExplanationFormatter,
 } from "./diagnosis.ts";
+import { omitDiscoveries } from "./discoveries.ts";
 import { IncidentEvidence } from "./evidence.ts";
 import {
   findIncidents,
@@ -102,9 +103,10 @@ export interface MemberExplanation {
 /** Combines the members' reports into diagnosed incidents and a timeline for `node`. */
 export function explainMemberHistory(
   node: string,
-  reports: readonly MemberReport[],
+  allReports: readonly MemberReport[],
   fmt: ExplanationFormatter,
 ): MemberExplanation {
+  const reports = omitDiscoveries(node, allReports);
   const explain = (incident: Incident): readonly ExplainedIncident[] => {
     const diagnosis = diagnoseIncident(new IncidentEvidence(node, incident, reports), fmt);
     const parts = splitIncident(incident, diagnosis, reports);

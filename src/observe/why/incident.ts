@@ -35,6 +35,9 @@ const incidentGap: Millis = 45_000;
  */
 const joinGap: Millis = 2_000;
 
+/** Time within which a new member and its peers learn of each other. */
+export const joinPropagationTime: Millis = 5_000;
+
 /**
  * Minimum duration at which a local stall counts as an incident even if no other member noticed it.
  */

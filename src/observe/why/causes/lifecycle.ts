@@ -1,7 +1,7 @@
 import type { WallTime } from "../../event-history.ts";
 import type { DiagnosisRule, DiagnosisRuleResult } from "../diagnosis.ts";
 import type { IncidentEvidence } from "../evidence.ts";
-import { isJoinEvent } from "../incident.ts";
+import { isJoinEvent, joinPropagationTime } from "../incident.ts";
 import { getReporterNames, type ReportedEvent } from "../member-report.ts";
 
 /**
@@ -14,9 +14,6 @@ type RejoinRule = (
 
 /** Maximum expected error when comparing the timestamps of two members. */
 const clockTolerance = 300;
-
-/** Time within which a new member and its peers learn of each other. */
-const joinPropagationTime = 5_000;
 
 /**
  * Matches a name conflict: two addresses ack under the same name, or the member flaps between two
