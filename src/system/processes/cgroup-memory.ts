@@ -1,9 +1,10 @@
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { tryReadFile } from "../paths.ts";
 
 /**
  * Returns the limit in bytes at which the kernel kills a process of this memory cgroup. Returns
- * undefined if it cannot be read. `process.constrainedMemory()` would also report limits at which nothing
+ * undefined if it cannot be read. The limit of a parent, such as a pod or a slice, counts too.
+ * `process.constrainedMemory()` would also report limits at which nothing
  * is killed: the soft limit of cgroup v1, `memory.high` and `ulimit -v`.
  */
 export function readCgroupHardMemoryLimit(root = "/"): number | undefined {
@@ -23,10 +24,16 @@ function readLimit(
 ): number | undefined {
   const [, group] = groupPattern.exec(tryReadFile(join(root, "proc/self/cgroup")) ?? "") ?? [];
   if (group === undefined) return undefined;
-  const read = (directory: string): string | undefined =>
-    tryReadFile(join(root, "sys/fs/cgroup", mount, directory, file))?.trim();
   // A container has its own group mounted as the root, but may still see the host's path of the group.
-  const limit = read(group) ?? read("/");
-  if (limit === undefined) return undefined;
-  return limit === "max" ? Number.POSITIVE_INFINITY : Number(limit);
+  // Then only the root has the file.
+  const limits = listWithAncestors(join("/", group)).flatMap((directory) => {
+    const limit = tryReadFile(join(root, "sys/fs/cgroup", mount, directory, file))?.trim();
+    if (limit === undefined) return [];
+    return limit === "max" ? Number.POSITIVE_INFINITY : Number(limit);
+  });
+  return limits.length === 0 ? undefined : Math.min(...limits);
+}
+
+function listWithAncestors(path: string): readonly string[] {
+  return path === "/" ? [path] : [path, ...listWithAncestors(dirname(path))];
 }

@@ -38,6 +38,16 @@ test.for([
     files: { ...v2, "sys/fs/cgroup/web/memory.max": "max\n" },
     limit: Number.POSITIVE_INFINITY,
   },
+  ...["max", "8192"].map((own) => ({
+    where: `in a slice, with its own limit at ${own}`,
+    files: {
+      "proc/self/cgroup": "0::/site.slice/web.slice/web.service\n",
+      "sys/fs/cgroup/site.slice/memory.max": "4096\n",
+      "sys/fs/cgroup/site.slice/web.slice/memory.max": "max\n",
+      "sys/fs/cgroup/site.slice/web.slice/web.service/memory.max": `${own}\n`,
+    },
+    limit: 4_096,
+  })),
   { where: "without the controller", files: { "proc/self/cgroup": "0::/\n" }, limit: undefined },
 ])("returns the hard limit $limit $where", ({ files, limit }) => {
   expect(readCgroupHardMemoryLimit(tempDir(files))).toBe(limit);
