@@ -50,6 +50,11 @@ export interface DesiredServer {
   readonly weight: number;
   readonly admission: AdminState;
   readonly cause: AdminStateCause;
+  /**
+   * Set if a `held` server passes its health checks, so that only its agent is down or unreachable.
+   * This is not a cause of its own, because earlier releases reject a status with an unknown cause.
+   */
+  readonly isResponding?: true;
   /** Validated tags that templates may render. */
   readonly tags: ReadonlyMap<string, string>;
   /** The options of the {@link StaticServer} that this member replaced, if any. */

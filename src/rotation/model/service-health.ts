@@ -30,9 +30,10 @@ export const serviceStates = [
 
 /**
  * What is known about a server that the proxy has in rotation. A `leaving` one is being removed on
- * request, and is assumed to work until then.
+ * request, and is assumed to work until then. An `agentless` one works, but its member has failed.
  */
-export type ServerCondition = "working" | "leaving" | "slow" | "failing" | "unverified";
+export type ServerCondition =
+  "working" | "agentless" | "leaving" | "slow" | "failing" | "unverified";
 
 /** The reason that most of a service's members share. */
 export interface CommonCause {
@@ -56,7 +57,6 @@ export interface NeverReadyDeparture {
 /** The causes that cast no doubt on a server for as long as the proxy sends it requests. */
 const workingCauses: readonly AdminStateCause[] = [
   "alive",
-  "disputed",
   "overridden",
   "draining",
   "maintenance",
@@ -71,10 +71,12 @@ const addressPattern = /\S+:\d+/g;
  * should have been removed. `isPoolUnverified` is `DesiredPool.isUnverified`.
  */
 export function classifyServer(
-  desired: Pick<DesiredServer, "admission" | "cause"> | undefined,
+  desired: Pick<DesiredServer, "admission" | "cause" | "isResponding"> | undefined,
   degradation: Degradation | undefined,
   isPoolUnverified: boolean,
 ): ServerCondition {
+  if (desired?.cause === "disputed" || desired?.isResponding)
+    return isPoolUnverified ? "unverified" : "agentless";
   if (desired === undefined || !workingCauses.includes(desired.cause)) return "unverified";
   if (desired.admission !== "ready") return "leaving";
   if (isPoolUnverified) return "unverified";
@@ -89,7 +91,7 @@ export function judgeService(
 ): ServiceState {
   if (inRotation.length === 0) return hasHadServer ? "down" : "unused";
   // A failing server remains beside a working one only by override.
-  const hasWorkingServer = inRotation.includes("working");
+  const hasWorkingServer = inRotation.includes("working") || inRotation.includes("agentless");
   if (inRotation.includes("failing") && !hasWorkingServer) return "failing";
   if (inRotation.includes("slow")) return "slow";
   return hasWorkingServer || inRotation.includes("leaving") ? "healthy" : "unverified";

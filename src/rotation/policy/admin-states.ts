@@ -2,8 +2,8 @@ import type { AdminState, AdminStateCause } from "../model/desired-state.ts";
 import { admitServers } from "./admission.ts";
 import type { ServiceEndpoint } from "./candidates.ts";
 import { addDesiredServer, getServerRemovalDelay, type PoolContext } from "./pool-context.ts";
-import type { PoolEntry, PoolEntryTable } from "./pool-entries.ts";
-import { getDrainDeadline } from "./server-failure.ts";
+import { isServerDown, type PoolEntry, type PoolEntryTable } from "./pool-entries.ts";
+import { getDrainDeadline, isServiceResponding } from "./server-failure.ts";
 import { isOut, isUp, type OutState } from "./server-state.ts";
 
 /** A server's place in the desired state. */
@@ -12,6 +12,7 @@ interface Rotation {
   readonly cause: AdminStateCause;
   /** Whether the server gets a tenth of its weight. */
   readonly isReduced?: true;
+  readonly isResponding?: true;
 }
 
 /**
@@ -24,7 +25,7 @@ export function assignAdminStates(ctx: PoolContext, entries: PoolEntryTable): bo
   const assign = (endpoint: ServiceEndpoint, rotation: Rotation | undefined): void => {
     if (rotation === undefined) return;
     const server = rotation.isReduced ? withReducedWeight(endpoint) : endpoint;
-    addDesiredServer(ctx, server, rotation.state, rotation.cause);
+    addDesiredServer(ctx, server, rotation.state, rotation.cause, rotation.isResponding);
   };
   for (const entry of entries.all()) {
     const { endpoint, initialCheck, predecessor, state } = entry;
@@ -70,6 +71,7 @@ function decideRotation(
     case "disputed":
       return { state: "ready", cause: "disputed", isReduced: true };
     case "held":
+      return decideHeld(ctx, entry);
     case "restored":
     case "retained":
       return { state: "ready", cause: "held" };
@@ -99,6 +101,11 @@ function decideFailed(ctx: PoolContext, state: OutState): Rotation | undefined {
   const drainUntil = getDrainDeadline(ctx, state);
   ctx.deadlines.push(end, drainUntil);
   return { state: drainUntil === undefined ? "out" : "drain", cause: "failed" };
+}
+
+function decideHeld(ctx: PoolContext, entry: PoolEntry): Rotation {
+  const isResponding = isServerDown(entry) && isServiceResponding(ctx, entry);
+  return { state: "ready", cause: "held", ...(isResponding && { isResponding }) };
 }
 
 function decideSuspended({ pool }: PoolContext): Rotation {

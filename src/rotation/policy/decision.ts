@@ -35,6 +35,11 @@ export interface HealthCheckTarget {
   readonly probe: HealthCheckConfig;
   /** If true, the check fails only when the connection is refused, and not on a timeout. */
   readonly failOnlyIfRefused?: boolean;
+  /**
+   * Keeps the result apart from that of the same check for a decision. A failure during an isolation
+   * would otherwise still be cached when the isolation ends.
+   */
+  readonly isOnlyReported?: true;
   /** Present if the check waits for a late response. Such an attempt is not repeated after its timeout. */
   readonly extended?: {
     /** Commands wait only this long, because a service that does not speak HTTP may never respond. */
@@ -71,8 +76,10 @@ export interface HealthCheckResults {
  * the transport.
  */
 export const getHealthCheckKey = weakMemoize(
-  ({ pool, ip, port, probe, failOnlyIfRefused }: HealthCheckTarget): string =>
-    [pool, ip, port, probe.timeout, probe.tries, failOnlyIfRefused, probe.path].join(" "),
+  ({ pool, ip, port, probe, failOnlyIfRefused, isOnlyReported }: HealthCheckTarget): string => {
+    const { path, timeout, tries } = probe;
+    return [pool, ip, port, timeout, tries, failOnlyIfRefused, isOnlyReported, path].join(" ");
+  },
 );
 
 /** An operator command that the policy handles. */

@@ -96,11 +96,25 @@ export function addDesiredServer(
   endpoint: ServiceEndpoint,
   admission: AdminState,
   cause: AdminStateCause,
+  isResponding?: true,
 ): void {
   const { key, node, ip, port, weight, tags } = endpoint;
   let server = latestServers.get(endpoint);
-  if (server?.admission !== admission || server.cause !== cause) {
-    server = { node, ip, port, weight, tags, admission, cause };
+  if (
+    server?.admission !== admission ||
+    server.cause !== cause ||
+    server.isResponding !== isResponding
+  ) {
+    server = {
+      node,
+      ip,
+      port,
+      weight,
+      tags,
+      admission,
+      cause,
+      ...(isResponding && { isResponding }),
+    };
     latestServers.set(endpoint, server);
   }
   ctx.servers.set(key, server);

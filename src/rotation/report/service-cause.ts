@@ -49,6 +49,8 @@ const maxListedMembers = 10;
 
 const undrainedCause = `member ${undrainedDescription}; read its log, or use "gossipd force-leave -prune" if it is retired`;
 
+const agentlessCause = "the agents are down or unreachable, but the service responds";
+
 const unknownListCause = "the proxy's list is unknown until the handlers succeed";
 
 /** Combines a service's state with its most common cause. */
@@ -72,8 +74,11 @@ function findCause(
   { emptyReason, listMembers, obstacle }: CauseSources,
 ): CommonCause | undefined {
   switch (state) {
-    case "healthy":
-      return undefined;
+    case "healthy": {
+      if (inRotation.some(({ condition }) => condition !== "agentless")) return undefined;
+      const nodes = inRotation.flatMap(({ node }) => node ?? []);
+      return { cause: agentlessCause, nodes: nodes.sort(compareStrings) };
+    }
     case "unknown":
       if (isAwaitingHandlers)
         return {

@@ -92,7 +92,7 @@ const service = json.component(
     state: json.oneOf(...serviceStates),
     /** Number of servers that the proxy has in rotation, including static ones. */
     inRotation: json.integer,
-    /** The most common cause of the state, or null if the service is healthy. */
+    /** The most common cause of the state, or null if the service is healthy and has a running agent. */
     cause: json.string.nullable,
     /** The first of the members to which the cause applies. */
     nodes: json.strings,

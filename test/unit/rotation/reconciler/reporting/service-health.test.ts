@@ -10,9 +10,13 @@ import {
   formatTrafficHeadline,
   listTrafficHeadlines,
 } from "../../../../../src/rotation/report/headlines.ts";
+import { sampleBalancer } from "../../../../support/lb/samples.ts";
 import { createSyncedBalancer, VirtualBalancer } from "../../../../support/lb/virtual-balancer.ts";
 
 const unready = "application is not passing its readiness checks";
+
+const probe = { path: "/", timeout: 200, tries: 2 };
+const checkedPool = { pools: sampleBalancer().pools.map((pool) => ({ ...pool, probe })) };
 
 const toTags = (tags: object) => new Map(Object.entries({ role: "web", ...tags }));
 
@@ -75,6 +79,44 @@ describe("a pool", () => {
     harness.balancer.execute({ kind: "resume" });
     await harness.host.advance(5_000);
     expect(readLog(harness).slice(1)).toEqual(["warn: pool has no server in rotation"]);
+  });
+
+  test.for([
+    { name: "are disputed", time: 20_000, isolated: false },
+    { name: "have outlasted their disputes", time: 400_000, isolated: false },
+    { name: "are held in an isolation", time: 20_000, isolated: true },
+  ])("whose working servers $name blames their agents", async ({ isolated, time }) => {
+    const harness = await createSyncedBalancer(["web1", "web2"], checkedPool);
+    harness.health = { ...harness.health, isolated };
+    for (const name of ["web1", "web2"]) harness.setMember(name, { status: "failed" });
+    await harness.host.advance(time);
+    expect(readHeadlines(harness.status)).toEqual([
+      "warn: Pool web has 2 servers in rotation: the agents are down or unreachable, but the service responds (web1, web2)",
+    ]);
+    const server = { verdict: "serving", reason: expect.stringContaining("its service responds") };
+    expect(harness.status.pools[0].servers).toMatchObject([server, server]);
+    expect(readLog(harness)).toEqual([]);
+  });
+
+  test("may be down if the servers that it holds in an isolation do not respond", async () => {
+    const harness = await createSyncedBalancer(["web1"], checkedPool);
+    harness.health = { ...harness.health, isolated: true };
+    harness.unhealthyIps.add("10.0.0.1");
+    harness.setMember("web1", { status: "failed" });
+    await harness.host.advance(20_000);
+    expect(readHeadlines(harness.status)[0]).toMatch(/^bad: Pool web may be down/);
+  });
+
+  test("warns once of each dispute, with the member and the limit", async () => {
+    const harness = await createSyncedBalancer(["web1", "web2"], checkedPool);
+    for (const status of ["failed", "alive", "failed"]) {
+      harness.setMember("web1", { status });
+      await harness.host.advance(60_000);
+    }
+    const warning = { level: "warn", fields: { member: "web1", limit: "5m0s" } };
+    const lines = harness.host.log.lines.filter(({ message }) => /service responds/.test(message));
+    expect(lines).toMatchObject([warning, warning]);
+    expect(readHeadlines(harness.status)).toEqual(["good: Pool web has 2 servers in rotation"]);
   });
 
   test("is down if the proxy has marked its only server down", async () => {
