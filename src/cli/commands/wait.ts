@@ -62,7 +62,7 @@ export const waitCommand: CliCommand = {
       "Count only members whose status matches the regular expression (default alive).",
     "-tag KEY=REGEXP...": `Count only members whose value for the tag KEY matches the regular expression. ${regexAnchoringHelpText}`,
     "-serving":
-      "Count only members that are in rotation: at least one load balancer sends them traffic, and so does every load balancer that selects them. A member on standby does not count, nor does one that fails its readiness checks and is in rotation only as a last resort. On timeout, the command prints the reason for each member.",
+      "Count only members that are in rotation: at least one load balancer sends them traffic, and so does every load balancer that selects them. A member on standby does not count, nor does one that fails its readiness checks and is in rotation only as a last resort. The load balancers also connect to the member's server, which does not count if it refuses. On timeout, the command prints the reason for each member.",
     "-settled":
       "Wait until the agent has joined, no member is suspect, and membership has been stable for 2s. With a Serf agent, only stability is checked.",
     "-agree":

@@ -5,7 +5,7 @@ import type { Instant, Millis } from "../../base/units.ts";
 import type { BalancerConfig } from "../config/config.ts";
 import type { BalancerCommand, LbResponse, ReconcilePreview } from "../host.ts";
 import { getBalancerTraits } from "../model/balancer-traits.ts";
-import type { DesiredState } from "../model/desired-state.ts";
+import type { DesiredServer, DesiredState } from "../model/desired-state.ts";
 import type { MembershipView } from "../model/membership-view.ts";
 import { BalancerPolicy } from "../policy/policy.ts";
 import type { WarmUpConfig } from "../policy/warm-up.ts";
@@ -14,6 +14,7 @@ import {
   createBalancerCounters,
   type DrainResponse,
 } from "../report/status.ts";
+import { findRefusingServers } from "./connection-check.ts";
 import { type Coroutine, startCoroutine } from "./coroutine.ts";
 import { DrainDeadlines } from "./drain-deadlines.ts";
 import { HealthChecker } from "./health-checker.ts";
@@ -195,6 +196,11 @@ export class Balancer {
   drainStatus(node: string): DrainResponse {
     const response = this.#reporter.drainStatus(node, this.#view);
     return this.#loop.isPaused ? { ...response, paused: true } : response;
+  }
+
+  /** See {@link findRefusingServers}. */
+  findRefusingServers(node: string): Promise<readonly DesiredServer[]> {
+    return findRefusingServers({ ...this.#ctx, canCheck: this.#healthChecker.canCheck }, node);
   }
 
   /**
