@@ -27,6 +27,7 @@ import {
 } from "./options.ts";
 import { checkServiceCanStart } from "./startup/agent-start.ts";
 import { checkApplication, dropForeignPid } from "./startup/application.ts";
+import { checkSeparateReadiness, reportMissingChecks } from "./startup/readiness.ts";
 
 /** Runs all applicable checks concurrently and collects their findings. */
 export async function runDoctorChecks(options: DoctorOptions): Promise<DoctorReport> {
@@ -95,7 +96,7 @@ function* createCheckTasks(
   connection?: AgentConnection,
 ): Generator<DoctorCheckGroup> {
   const { env, cwd, keepalived, agentConfig, services, startServices } = options;
-  const { application, members, handlerStates, self, setup } = connection ?? {};
+  const { application, members, handlerStates, readiness, self, setup } = connection ?? {};
   const ownPath = env.PATH ?? systemSearchPath;
   // Prefer the running agent's PATH and working directory, because it runs the handlers and config
   // validators.
@@ -106,7 +107,8 @@ function* createCheckTasks(
     const path = setup.environment.PATH ?? systemSearchPath;
     const status = dropForeignPid(application, setup);
     yield ["application", status.then((state) => checkApplication(state, path, member))];
-  }
+  } else if (readiness !== undefined) yield ["application", checkSeparateReadiness(readiness)];
+  else if (setup !== undefined) yield ["application", reportMissingChecks()];
   for (const command of services) {
     yield [
       `service ${command}`,

@@ -9,7 +9,15 @@ export interface AgentHealthInput {
   readonly state: string;
   /** The agent's own status, or undefined for a Serf agent, which does not report it. */
   readonly self:
-    | Pick<LocalAgentInfo, "joined" | "isolated" | "addressConflicts" | "members">
+    | Pick<
+        LocalAgentInfo,
+        | "joined"
+        | "isolated"
+        | "addressConflicts"
+        | "members"
+        | "hasReadinessChecks"
+        | "unreadyReason"
+      >
     | undefined;
 }
 
@@ -37,7 +45,8 @@ function findHealthProblem(
 ): string | undefined {
   if (self?.joined === false) return "unhealthy: not joined to the cluster";
   if (state === "starting") {
-    return "unhealthy: the application is not passing its readiness checks (state starting)";
+    const reason = self?.unreadyReason === undefined ? "" : `: ${self.unreadyReason}`;
+    return `unhealthy: the application is not passing its readiness checks (state starting)${reason}`;
   }
   // Only `draining` and `maint` count as not ready, so that a `state` tag that is used for another
   // purpose cannot fail a readiness probe.
@@ -57,5 +66,7 @@ function describeHealth({ self, state }: AgentHealthInput): string {
   const conflict =
     rival &&
     `, but ${rival} advertises this agent's address and is unreachable (run gossipd doctor)`;
-  return `${membership}${conflict ?? isolation}${state === "" ? "" : `, state ${state}`}`;
+  const scope =
+    self?.hasReadinessChecks === false ? "; it has no readiness check for an application" : "";
+  return `${membership}${conflict ?? isolation}${state === "" ? "" : `, state ${state}`}${scope}`;
 }

@@ -70,6 +70,12 @@ export const localAgentInfoSchema = json.component("SelfInfo", "The state of the
   addressConflicts: json.strings.optional.describe(
     "Names of up to eight other alive members whose advertised address leads to this agent.",
   ),
+  hasReadinessChecks: json.boolean.optional.describe(
+    "Whether the agent checks an application. If it does not, the member's state says nothing about one.",
+  ),
+  unreadyReason: json.string.optional.describe(
+    "Why the application is not ready, if that is known. It omits the command and the output of `check_exec`.",
+  ),
   loopDelayMillis: loopDelays,
   rssBytes: json.integer,
   members: json.object({

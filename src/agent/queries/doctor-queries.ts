@@ -2,7 +2,11 @@ import type { Member } from "../../base/cluster/member.ts";
 import { lazyImport } from "../../base/lazy-import.ts";
 import type { Bytes } from "../../base/units.ts";
 import type { Finding } from "../../doctor/finding.ts";
-import type { AgentDiagnosticInfo, ApplicationStatus } from "../../observe/agent-setup.ts";
+import type {
+  AgentDiagnosticInfo,
+  ApplicationStatus,
+  ReadinessStatus,
+} from "../../observe/agent-setup.ts";
 import {
   type HostPortStatus,
   maxReportedProblems,
@@ -27,6 +31,8 @@ export interface DoctorQueryDeps extends QueryResponseSizeParams {
   readonly setup: () => AgentDiagnosticInfo;
   /** Returns the state of the supervised application, if there is one. */
   readonly application: () => ApplicationStatus | undefined;
+  /** Returns the state of the application that the agent only checks, if there is one. */
+  readonly readiness: () => ReadinessStatus | undefined;
 }
 
 /** Maximum number of queries handled concurrently. Any cluster member can send them. */
@@ -46,14 +52,17 @@ export function registerDoctorQueries(
   { peerQueries, methods }: IntrospectionServices,
   deps: DoctorQueryDeps,
 ): void {
-  const { application, members, prober, self, setup } = deps;
+  const { application, members, prober, readiness, self, setup } = deps;
   let inFlight = 0;
   let cachedReport:
     | { readonly at: number; readonly findings: Promise<readonly Finding[]> }
     | undefined;
 
   methods.on("setup", setup);
-  methods.on("application", () => ({ application: application() ?? null }));
+  methods.on("application", () => {
+    const checked = readiness();
+    return { application: application() ?? null, ...(checked && { readiness: checked }) };
+  });
   methods.on("reach", async ({ node }) => (await probeMember(node)) ?? { reach: null });
   methods.on("seeds", async () => ({ seeds: await prober.probeSeeds() }));
   peerQueries.set(reachabilityQueryName, async (payload, from) => {
@@ -96,7 +105,7 @@ export function registerDoctorQueries(
     skip: number,
     maxBytes: number,
   ): Promise<Bytes> {
-    const state = application();
+    const state = application() ?? readiness();
     if (state === undefined) return encodeText(JSON.stringify({ ...response, application: null }));
     const { diagnoseApplication, encodeApplicationReport } = await lazyImport(
       () => import("./application-report.ts"),

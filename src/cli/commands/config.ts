@@ -5,6 +5,7 @@ import {
   formatConfigSource,
 } from "../../agent/config/merge.ts";
 import {
+  hasReadinessChecks,
   type SettingDefinition,
   settingDefinitions,
   toRedactedConfigValue,
@@ -47,7 +48,8 @@ const checkCommand: CliCommand = {
     const { config, errorLines: errors, hasMistakes } = await checkConfig(inputs);
     const problems = await findHandlerProblems(config.handlers, terminal.env);
     const handlerWarnings = problems.map(formatHandlerWarning);
-    const notes = errors.length > 0 ? [] : listAccessNotes(config.settings);
+    const notes =
+      errors.length > 0 ? [] : [...listAccessNotes(config.settings), ...listCheckNotes(config)];
     const lines = [...notes, ...config.warnings, ...handlerWarnings, ...errors];
     for (const line of lines) terminal.out(`${escapeControlCharacters(line)}\n`);
     if (errors.length > 0) return 1;
@@ -104,6 +106,16 @@ export const configCommand: CliCommand = {
     throw await createUnknownSubcommandError(configCommand, subcommand);
   },
 };
+
+/** The settings do not say which command will read them, or whether its host has the application. */
+function listCheckNotes({ origins, settings }: AgentConfig): readonly string[] {
+  if (!hasReadinessChecks(settings)) return [];
+  const sources = [origins.checkTcp, origins.checkHttp, origins.checkExec].flat();
+  const names = [...new Set(sources.map(formatConfigSource))].join(", ");
+  return [
+    `Note: "gossipd agent" runs the readiness checks too, and its member is not ready until they pass; keep them from an agent without that application, such as a load balancer's (${names})`,
+  ];
+}
 
 type SettingView = ReturnType<typeof describeSetting>;
 

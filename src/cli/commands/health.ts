@@ -17,7 +17,7 @@ export const healthCommand: CliCommand = {
   name: "health",
   usage: "[options]",
   description:
-    "Checks the health of the local agent, for use in a Docker HEALTHCHECK or a Kubernetes probe. The agent is healthy if it responds to requests, it has joined the cluster (if join addresses are configured), and its application passes its readiness checks. Network partitions and failures of other members do not affect the result. The exit code is 0 if the agent is healthy and 1 otherwise.",
+    "Checks the health of the local agent, for use in a Docker HEALTHCHECK or a Kubernetes probe. The agent is healthy if it responds to requests, it has joined the cluster (if join addresses are configured), and its application passes its readiness checks. Without a check, the result says nothing about the application. Network partitions and failures of other members do not affect the result. The exit code is 0 if the agent is healthy and 1 otherwise.",
   examples: {
     "Check liveness": "health",
     "Check readiness to receive traffic": "health -ready",
