@@ -79,7 +79,7 @@ test("two units: the member leaves before the application stops, and starts with
   await installApplication(machine, "");
   await machine.run("systemctl start app");
   await machine.follow("systemd", "Two units");
-  await cluster.waitForMachine("alive");
+  await cluster.waitForMachine("alive", "ready");
   await machine.run("systemctl stop app");
   await cluster.waitForMachine("left");
   const agentStopped = await machine.show("gossipd", "InactiveEnterTimestampMonotonic");
