@@ -43,8 +43,11 @@ export class HandlerCluster {
   }
 
   /** Starts an agent and joins it through the second member, so that gossip carries the news. */
-  async join(kind: AgentKind): Promise<{ agent: BenchAgent; millis: Millis }> {
-    const agent = await this.#start(kind);
+  async join(
+    kind: AgentKind,
+    args: readonly string[] = [],
+  ): Promise<{ agent: BenchAgent; millis: Millis }> {
+    const agent = await this.#start(kind, args);
     const seeds = this.agents.slice(1, 2).map(({ gossip }) => gossip);
     await settle();
     const startedAt = Date.now();

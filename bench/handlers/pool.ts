@@ -16,15 +16,15 @@ import { measureDrains } from "./drain.ts";
 
 export const handlerPoolUsage = `  handler-pool [--rounds 3]
       Count the requests that a join and a leave script lose in a deploy, and measure the time until
-      a silent host is removed, in turns with Serf: with "gossipd agent" beside each application,
-      with "gossipd run", and with -handler-pool as well. Also time "gossipd drain" for
+      a silent host is removed, in turns with Serf: with a separate agent and with "gossipd run",
+      each without and with -handler-pool. Also time "gossipd drain" for
       an idle server with the README's scripts. Needs root.
 `;
 
 interface Setup {
   readonly kind: AgentKind;
-  /** The balancer's flags. */
-  readonly flags: readonly string[];
+  /** Whether the balancer has `-handler-pool`. Its servers then have a `port` tag and a check. */
+  readonly hasPool?: boolean;
   /** Whether the servers run `gossipd agent` beside their application, instead of `gossipd run`. */
   readonly isSidecar?: boolean;
 }
@@ -35,10 +35,15 @@ interface Sample {
 }
 
 const setups: Readonly<Record<string, Setup>> = {
-  Serf: { kind: "serf", flags: [] },
-  "`gossipd agent`": { kind: "gossipd", flags: [], isSidecar: true },
-  "`gossipd run`": { kind: "gossipd", flags: [] },
-  "`gossipd run` and `-handler-pool`": { kind: "gossipd", flags: ["-handler-pool=role=web"] },
+  Serf: { kind: "serf" },
+  "`gossipd agent`": { kind: "gossipd", isSidecar: true },
+  "`gossipd run`": { kind: "gossipd" },
+  "`gossipd agent`, a check and `-handler-pool`": {
+    kind: "gossipd",
+    isSidecar: true,
+    hasPool: true,
+  },
+  "`gossipd run` and `-handler-pool`": { kind: "gossipd", hasPool: true },
 };
 
 const poolSize = 3;
@@ -83,7 +88,7 @@ function formatSeconds(millis: Millis): string {
 }
 
 async function measure(
-  { flags, isSidecar = false, kind }: Setup,
+  { hasPool = false, isSidecar = false, kind }: Setup,
   network: Network,
 ): Promise<Sample> {
   const host = network.host(0);
@@ -95,9 +100,8 @@ async function measure(
     const index = servers.length + 1;
     const name = `web${index}`;
     const program = kind === "serf" ? kind : resolveCommand(kind);
-    servers.push(
-      new SlowStartingServer({ ...network.host(index), name, program, isSidecar, seed: host.ip }),
-    );
+    const options = { name, program, isSidecar, hasCheck: hasPool, hasPortTag: hasPool };
+    servers.push(new SlowStartingServer({ ...network.host(index), ...options, seed: host.ip }));
     await eventually(`${name} serves`, () => load.responseCount(name) > 0);
   };
   let agent: BenchAgent | undefined;
@@ -107,7 +111,7 @@ async function measure(
       ...host,
       kind,
       name: "lb",
-      args: [...flags, ...proxy.handlerFlags],
+      args: [...(hasPool ? ["-handler-pool=role=web"] : []), ...proxy.handlerFlags],
     });
     await Promise.all(Array.from({ length: poolSize }, addServer));
     await load.waitForBrowsers();

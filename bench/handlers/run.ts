@@ -87,8 +87,8 @@ function measureChanges(
             const leaver = await cluster.join(victim);
             record("join", leaver.millis);
             record("leave", await cluster.leave(leaver.agent));
-            const killed = await cluster.join(victim);
-            record("join", killed.millis);
+            const killed = await cluster.join(victim, ["-tag=state=ready"]);
+            record("join with state=ready", killed.millis);
             record("container killed", await cluster.kill([killed.agent]));
           }
         }

@@ -9,6 +9,10 @@ export interface SlowServerOptions extends Host {
   readonly program: readonly string[] | "serf";
   /** Whether gossipd runs as `gossipd agent` beside the application, as Serf always does. */
   readonly isSidecar?: boolean;
+  /** Whether such an agent follows the containers guide: it has a readiness check, and stops first. */
+  readonly hasCheck?: boolean;
+  /** Whether the member has a `port` tag (default true). Serf's users rarely set one. */
+  readonly hasPortTag?: boolean;
   /** Additional flags for `gossipd run`. */
   readonly args?: readonly string[];
 }
@@ -32,16 +36,31 @@ export class SlowStartingServer {
   readonly agent: AgentProcess;
   /** Undefined if the agent supervises the application. */
   readonly #application: ManagedProcess | undefined;
+  readonly #hasCheck: boolean;
 
-  constructor({ args = [], isSidecar = false, program, seed, ...host }: SlowServerOptions) {
+  constructor({
+    args = [],
+    isSidecar = false,
+    hasCheck = false,
+    hasPortTag = true,
+    program,
+    seed,
+    ...host
+  }: SlowServerOptions) {
     const command = getApplicationCommand(host.name, host.ip);
-    const options = { ...host, tags: { role: "web", port: "8080" }, join: [seed] };
+    const tags = { role: "web", ...(hasPortTag && { port: "8080" }) };
+    const options = { ...host, tags, join: [seed] };
+    const check = `-check-http=${host.ip}:8080/`;
+    this.#hasCheck = hasCheck;
     if (program === "serf" || isSidecar) {
       const agent = program === "serf" ? agentCommands.serf : program;
       this.#application = new ManagedProcess(host.name, command, host);
-      this.agent = new AgentProcess([...agent, "agent"], options);
+      this.agent = new AgentProcess([...agent, "agent"], {
+        ...options,
+        args: hasCheck ? [check] : [],
+      });
     } else {
-      const flags = [`-check-http=${host.ip}:8080/`, ...args, "--", ...command];
+      const flags = [check, ...args, "--", ...command];
       this.agent = new AgentProcess([...program, "run"], { ...options, args: flags });
     }
   }
@@ -50,10 +69,11 @@ export class SlowStartingServer {
     return this.#application !== undefined;
   }
 
-  /** Signals all processes at once, as when a container stops. Serf leaves only on SIGINT. */
+  /** Without a check, signals all processes at once, as when a container stops. Serf leaves only on SIGINT. */
   async stop(): Promise<void> {
-    const signal = this.isSidecar ? "SIGINT" : "SIGTERM";
-    await Promise.all([this.agent.stop(90_000, signal), this.#application?.stop()]);
+    const stopped = this.agent.stop(90_000, this.isSidecar ? "SIGINT" : "SIGTERM");
+    if (this.#hasCheck) await stopped;
+    await Promise.all([stopped, this.#application?.stop()]);
   }
 
   async kill(): Promise<void> {
