@@ -40,9 +40,18 @@ describe("HAProxy's connection limit", () => {
       .map((path) => directory + path),
   );
 
-  // The site's image is the tutorial's, which has the limit in its command.
-  test.for(configs.filter((path) => !path.startsWith("./site/")))("is set in %s", (path) => {
-    expect(readDockerFile(path)).toMatch(/^global\n( .*\n)*? +maxconn \d+/m);
+  // The site's image is the tutorial's, which has the limit in its command. So has the other copy of that file.
+  test.for(configs.filter((path) => !/^\.\/(site|separate-agent)\//.test(path)))(
+    "is set in %s",
+    (path) => {
+      expect(readDockerFile(path)).toMatch(/^global\n( .*\n)*? +maxconn \d+/m);
+    },
+  );
+
+  test("is set in the command of the balancer with a separate agent", () => {
+    expect(readDockerFile("separate-agent/balancer/supervisord.conf")).toMatch(
+      /^command=haproxy .*-n \d+/m,
+    );
   });
 
   test("is set in the tutorial's image", () => {

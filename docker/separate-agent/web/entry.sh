@@ -1,0 +1,38 @@
+#!/bin/sh
+# Runs the application (this script's arguments) and "gossipd agent", and ends when either does.
+# On SIGTERM, the agent stops first, so that the server is drained while the application still responds.
+# The exit status is the application's, unless the agent has failed by itself.
+
+# Waits for the process $1 and returns its status. A trap interrupts "wait", which then has to start again.
+wait_for() {
+  until
+    signalled=
+    wait "$1"
+    result=$?
+    [ -z "$signalled" ]
+  do :; done
+  return "$result"
+}
+
+trap 'exit 143' TERM INT
+"$@" &
+app=$!
+
+# A shell cannot wait for the first of two processes, so this subshell waits for the agent.
+(
+  stopping=
+  trap 'signalled=yes stopping=yes; kill "$agent" 2>/dev/null' TERM
+  gossipd agent &
+  agent=$!
+  wait_for "$agent"
+  status=$?
+  kill -s "${APP_STOP_SIGNAL:-TERM}" "$app" 2>/dev/null
+  [ -n "$stopping" ] || exit "$status"
+) &
+watcher=$!
+
+trap 'signalled=yes; kill "$watcher" 2>/dev/null' TERM INT
+wait_for "$app"
+status=$?
+kill "$watcher" 2>/dev/null
+wait_for "$watcher" && exit "$status"
