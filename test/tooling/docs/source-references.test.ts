@@ -3,7 +3,8 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { readDocPage, root } from "../../support/docs/doc-pages.ts";
 
-const pages = ["docs/architecture.md", "docs/development.md", "CONTRIBUTING.md"];
+const architecturePages = ["docs/architecture.md", "docs/balancer-internals.md"];
+const pages = [...architecturePages, "docs/development.md", "CONTRIBUTING.md"];
 
 test.for(pages)("every source path in %s exists", (page) => {
   const paths = readDocPage(page).match(/(?<=`)(?:src|test|scripts|\.ci)\/[\w./-]+(?=`)/g) ?? [];
@@ -11,8 +12,8 @@ test.for(pages)("every source path in %s exists", (page) => {
   expect(paths.filter((path) => !existsSync(join(root, path)))).toEqual([]);
 });
 
-test("every identifier that the architecture page attributes to a source file appears in that file", () => {
-  const text = readDocPage("docs/architecture.md");
+test("every identifier that the architecture pages attribute to a source file appears in that file", () => {
+  const text = architecturePages.map(readDocPage).join("\n");
   const references = [...text.matchAll(/`(?:\w+\.)?(\w+)`\s+(?:in\s+|\()`(src\/[\w./-]+\.ts)`/g)];
   expect(references).not.toEqual([]);
   const stale = references.filter(

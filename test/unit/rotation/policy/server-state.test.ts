@@ -1,4 +1,3 @@
-import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import {
   createServerFailure,
@@ -6,12 +5,13 @@ import {
   type ServerState,
   serverTransitions,
 } from "../../../../src/rotation/policy/server-state.ts";
+import { readDocPage } from "../../../support/docs/doc-pages.ts";
 
 const arrowPattern = /^ *(\w+) --> (\w+): (\w+)$/gm;
 
 /** Returns the arrows of the diagram, with each arrow from a group repeated for its states. */
 function readDocumentedTransitions(): readonly string[] {
-  const page = readFileSync(new URL("../../../../docs/architecture.md", import.meta.url), "utf8");
+  const page = readDocPage("docs/balancer-internals.md");
   const diagram = /## Server states\n.*?```mermaid\n(.*?)```/s.exec(page)?.[1] ?? "";
   const groups = new Map(
     Array.from(diagram.matchAll(/state (\w+) \{([^}]*)\}/g), ([, group, body = ""]) => [
@@ -24,7 +24,7 @@ function readDocumentedTransitions(): readonly string[] {
   );
 }
 
-test("the diagram in the architecture page shows exactly the transitions of the table", () => {
+test("the diagram in the manual shows exactly the transitions of the table", () => {
   const table = Object.entries(serverTransitions).flatMap(([from, transitions]) =>
     Object.entries(transitions).map(([event, to]) => `${from} --> ${to}: ${event}`),
   );
