@@ -8,11 +8,27 @@ import { tryReadFile } from "../paths.ts";
  * is killed: the soft limit of cgroup v1, `memory.high` and `ulimit -v`.
  */
 export function readCgroupHardMemoryLimit(root = "/"): number | undefined {
-  return readCgroupV1MemoryLimit(root) ?? readLimit(root, /^0::(.*)$/m, "", "memory.max");
+  return readV1Limit(root) ?? readV2Limit(root);
 }
 
-/** Like {@link readCgroupHardMemoryLimit}, but returns undefined if the controller is on cgroup v2. */
-export function readCgroupV1MemoryLimit(root = "/"): number | undefined {
+/**
+ * Returns the limit in bytes at which this process is killed or throttled, or infinity.
+ *
+ * `constrainedBytes` is the result of `process.constrainedMemory()`, which is 0 or huge without a limit.
+ * It misses the limits of parents. On cgroup v1, it also counts the reservation, which is not enforced.
+ */
+export function readEnforcedMemoryLimit(constrainedBytes: number, root = "/"): number {
+  const unlimited = Number.POSITIVE_INFINITY;
+  return (
+    readV1Limit(root) ?? Math.min(constrainedBytes || unlimited, readV2Limit(root) ?? unlimited)
+  );
+}
+
+function readV2Limit(root: string): number | undefined {
+  return readLimit(root, /^0::(.*)$/m, "", "memory.max");
+}
+
+function readV1Limit(root: string): number | undefined {
   return readLimit(root, /^\d+:memory:(.*)$/m, "memory", "memory.limit_in_bytes");
 }
 

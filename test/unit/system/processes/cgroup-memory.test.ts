@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import {
   readCgroupHardMemoryLimit,
-  readCgroupV1MemoryLimit,
+  readEnforcedMemoryLimit,
 } from "../../../../src/system/processes/cgroup-memory.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
 
@@ -20,7 +20,7 @@ test.for([
   },
   { where: "without /proc", files: rootLimit, limit: undefined },
 ])("returns $limit $where", ({ files, limit }) => {
-  expect(readCgroupV1MemoryLimit(tempDir(files))).toBe(limit);
+  expect(readCgroupHardMemoryLimit(tempDir(files))).toBe(limit);
 });
 
 const v2 = { "proc/self/cgroup": "0::/web\n", "sys/fs/cgroup/web/memory.high": "512\n" };
@@ -51,4 +51,15 @@ test.for([
   { where: "without the controller", files: { "proc/self/cgroup": "0::/\n" }, limit: undefined },
 ])("returns the hard limit $limit $where", ({ files, limit }) => {
   expect(readCgroupHardMemoryLimit(tempDir(files))).toBe(limit);
+});
+
+const parentLimit = { "sys/fs/cgroup/web/memory.max": "max", "sys/fs/cgroup/memory.max": "4096" };
+
+test.for([
+  { where: "without a limit", files: {}, reported: 0, limit: Number.POSITIVE_INFINITY },
+  { where: "above a v1 reservation", files: { ...v1, ...ownLimit }, reported: 100, limit: 1_024 },
+  { where: "with memory.high", files: { ...v2, ...parentLimit }, reported: 512, limit: 512 },
+  { where: "below a parent", files: { ...v2, ...parentLimit }, reported: 2 ** 64, limit: 4_096 },
+])("returns the enforced limit $limit $where", ({ files, limit, reported }) => {
+  expect(readEnforcedMemoryLimit(reported, tempDir(files))).toBe(limit);
 });
