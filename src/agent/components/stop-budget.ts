@@ -5,10 +5,8 @@
 // - An application that exits at once: drain (6 s) + close (1 s) + leave (2 s) = 9 s.
 // - One that hangs after a drain of up to 4 s: shutdown budget (7 s) + leave (2 s) = 9 s.
 // - One that hangs after a whole drain: drain (6 s) + minimum leave delay (3 s) = 9 s until the leave
-//   is broadcast. The agent may be killed while it waits for the leave to propagate.
-//
-// The limits do not all fit at once. If the close or the abort of a reload also uses up its time in the
-// last case, the agent is killed before it leaves.
+//   is broadcast. The agent may be killed while it waits for the leave to propagate. The close and the
+//   abort of a reload take their time from the leave delay.
 import { type Millis, seconds } from "../../base/units.ts";
 import type { Settings } from "../config/settings.ts";
 
@@ -33,7 +31,7 @@ export const maxAbortWait: Millis = 1_500;
  */
 const shutdownBudget: Millis = seconds(7);
 
-/** Minimum time that the application gets to stop before the leave, however long the drain took. */
+/** Minimum time that the application gets to stop before the leave, unless the drain is overdue. */
 const minLeaveDelay: Millis = seconds(3);
 
 /** Applies only if no signal has asked for the stop, so that nothing else would end a hung application. */
@@ -63,8 +61,16 @@ export function computeReloadWait(
 
 /**
  * Returns how long the leave waits for an application without a stop timeout. `elapsed` is the time
- * between the start of the drain and the stop signal.
+ * between the start of the drain and the stop signal. A user who has allowed more time before that
+ * signal has also raised the grace period, so the leave then has no deadline.
  */
-export function computeLeaveDelay(elapsed: Millis): Millis {
-  return Math.max(minLeaveDelay, shutdownBudget - elapsed);
+export function computeLeaveDelay(
+  { drainTimeout = 0, stopDelay }: Pick<Settings, "drainTimeout" | "stopDelay">,
+  elapsed: Millis,
+): Millis {
+  const wanted = Math.max(minLeaveDelay, shutdownBudget - elapsed);
+  const hasRaisedTimeouts = Math.max(drainTimeout, stopDelay) > defaultDrainTimeout;
+  if (hasRaisedTimeouts) return wanted;
+  const deadline = defaultDrainTimeout + minLeaveDelay;
+  return Math.max(0, Math.min(wanted, deadline - elapsed));
 }

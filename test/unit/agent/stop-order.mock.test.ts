@@ -247,13 +247,15 @@ test("with -stop-timeout, leaves only after the application has exited, unless a
   );
 });
 
-test("without -stop-timeout, leaves within 7 s of the drain's start or 3 s of the stop signal", async () => {
+test("without -stop-timeout, leaves within 7 s of the drain's start or 3 s of the stop signal, and by 9 s", async () => {
   await checkStops(
     (trace, { stopTimeout }) =>
       stopTimeout === undefined && trace.has("stop signal") && !isForced(trace),
     (trace) => {
-      const deadline = Math.max(trace.timeOf("drain") + 7_000, trace.timeOf("stop signal") + 3_000);
-      expect(trace.timeOf("leave")).toBeLessThanOrEqual(deadline);
+      const [drain, signal] = [trace.timeOf("drain"), trace.timeOf("stop signal")];
+      expect(trace.timeOf("leave")).toBeLessThanOrEqual(Math.max(drain + 7_000, signal + 3_000));
+      // A timer takes at least a millisecond.
+      expect(trace.timeOf("leave")).toBeLessThanOrEqual(Math.max(drain + 9_000, signal + 1));
     },
   );
 });
