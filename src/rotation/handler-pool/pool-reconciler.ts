@@ -17,7 +17,7 @@ import type { HandlerPoolProxy } from "./handler-pool-proxy.ts";
 /** Maximum number of runs that are kept until a reconciliation reports them. */
 const maxUnreportedRuns = 20;
 
-interface EndedRun extends Pick<PoolRunResult, "summary" | "duration" | "isOk"> {
+interface EndedRun extends Pick<PoolRunResult, "summary" | "nodes" | "duration" | "isOk"> {
   readonly endedAt: Instant;
 }
 
@@ -50,6 +50,10 @@ export class PoolReconciler implements Reconciler {
 
   get effectiveDesired(): DesiredState {
     return this.#ctx.desired;
+  }
+
+  get failedJoins(): readonly string[] | undefined {
+    return this.#proxy.progress?.failedJoins;
   }
 
   get writtenVersion(): string | undefined {
@@ -107,7 +111,7 @@ export class PoolReconciler implements Reconciler {
     this.#failure = reason;
     // A failed run whose change has become unnecessary is not what has brought the pool in sync.
     const reported = this.#unreportedRuns.filter(({ isOk }) => isOk || reason !== undefined);
-    run.recordHandlerRuns(reported.map(({ summary }) => summary));
+    run.recordHandlerRuns(reported);
     run.handlerDuration = computeBusyTime(this.#unreportedRuns);
     this.#unreportedRuns = [];
     if (reason !== undefined)
@@ -137,8 +141,8 @@ export class PoolReconciler implements Reconciler {
     // Released metrics and JSON fields count the runs as reloads.
     counters[run.isOk ? "reloads" : "reloadFailures"] += 1;
     if (!run.isOk) counters.failures += 1;
-    const { duration, isOk, summary } = run;
-    const ended = { summary, duration, isOk, endedAt: this.#ctx.host.now() };
+    const { duration, isOk, nodes, summary } = run;
+    const ended = { summary, nodes, duration, isOk, endedAt: this.#ctx.host.now() };
     this.#unreportedRuns = [...this.#unreportedRuns, ended].slice(-maxUnreportedRuns);
   }
 

@@ -1,3 +1,4 @@
+import type { PoolRunResult } from "../../base/cluster/pool-handlers.ts";
 import type { Instant, Millis } from "../../base/units.ts";
 import type { BalancerConfig } from "../config/config.ts";
 import type { LoadBalancerDeps } from "../host.ts";
@@ -68,6 +69,8 @@ export function getResultError(result: ReconcileResult | undefined): string | nu
   return result?.kind === "waiting" ? (result.error ?? null) : null;
 }
 
+type HandlerRunSummary = Pick<PoolRunResult, "isOk" | "nodes" | "summary">;
+
 const maxSummaryLines = 20;
 
 /** Records the actions of one reconciliation for the status, the log and the audit log. */
@@ -85,6 +88,7 @@ export class ReconcileRecorder {
   rollback: string | undefined;
   /** Time spent in the handler pool's scripts, which run before the reconciliation that reports them. */
   handlerDuration: Millis = 0;
+  handlerRuns: readonly HandlerRunSummary[] = [];
 
   constructor(cause: string, version: string) {
     this.cause = cause;
@@ -111,9 +115,10 @@ export class ReconcileRecorder {
     this.#addSummary(`reload: ${reason}`);
   }
 
-  recordHandlerRuns(descriptions: readonly string[]): void {
-    if (descriptions.length > 0) this.updateMethod = "reload";
-    for (const description of descriptions) this.#addSummary(description);
+  recordHandlerRuns(runs: readonly HandlerRunSummary[]): void {
+    this.handlerRuns = runs;
+    if (runs.length > 0) this.updateMethod = "reload";
+    for (const { summary } of runs) this.#addSummary(summary);
   }
 
   recordDuration(task: BalancerTask["do"], duration: Millis): void {

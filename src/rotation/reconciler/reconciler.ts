@@ -26,6 +26,8 @@ export interface Reconciler {
   readonly fileManager?: FileManager;
   /** Number of servers in rotation that do not fit in `SERF_POOL_SERVERS`. */
   readonly omittedServers?: number;
+  /** The members that the scripts have failed to add, if those are the only failures. */
+  readonly failedJoins?: readonly string[] | undefined;
 
   /** Called once, before the first reconciliation. */
   attach?(loop: ReconcileTrigger): void;

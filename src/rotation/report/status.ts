@@ -162,6 +162,8 @@ const balancer = json.component("Balancer", "The status of one balancer.", {
   hashLayout: json.string.optional,
   /** Number of servers in rotation that do not fit in `SERF_POOL_SERVERS`, if any. */
   omittedServers: json.integer.optional,
+  /** The members that the handler pool's scripts have failed to add, if those are the only failures. */
+  failedJoins: json.strings.optional,
   pools: json.array(
     json.object({
       name: json.string,

@@ -117,7 +117,10 @@ export class BalancerReporter {
     this.#audit.add({ time: at, ...fields, summary, way, wrote, durations, ...outcome });
     const isApplied =
       result.kind === "confirmed" && this.#ctx.state.getApplied(this.#ctx.desired) === version;
-    host.onReconciled?.(this.#createAppliedEvent(this.#last, isApplied ? version : undefined));
+    // An earlier failure that is still being retried is not the result of runs that have succeeded.
+    const hasSucceeded = run.handlerRuns.length > 0 && run.handlerRuns.every(({ isOk }) => isOk);
+    const reported = hasSucceeded && !isNew ? { ...this.#last, error: null } : this.#last;
+    host.onReconciled?.(this.#createAppliedEvent(reported, run, isApplied ? version : undefined));
   }
 
   /** Must be called before the balancer is paused or resumed. */
@@ -181,7 +184,7 @@ export class BalancerReporter {
   status(view: MembershipView | undefined, isDecided: boolean): BalancerStatus {
     const { config, counters, desired, host, state } = this.#ctx;
     const { isPaused, reconciler, result, running } = this.#loop;
-    const { observer, omittedServers = 0, writtenVersion } = reconciler;
+    const { failedJoins = [], observer, omittedServers = 0, writtenVersion } = reconciler;
     const { observed } = observer;
     const applied = state.getApplied(desired);
     const proxyError = observed?.error;
@@ -229,6 +232,7 @@ export class BalancerReporter {
       refused,
       reloadFallbacks: observed?.reloadFallbacks ?? [],
       ...(observed?.hashLayout && { hashLayout: observed.hashLayout }),
+      ...(failedJoins.length > 0 && { failedJoins }),
       ...(omittedServers > 0 && { omittedServers }),
       damped: this.#damped.map((member) => ({ ...member, until: this.#toWallClock(member.until) })),
       process: observed === undefined || proxyError !== undefined ? null : observed.process,
@@ -289,9 +293,14 @@ export class BalancerReporter {
     return this.#table;
   }
 
-  #createAppliedEvent(summary: ReconcileSummary, version?: string): BalancerReconciledEvent {
+  #createAppliedEvent(
+    summary: ReconcileSummary,
+    run: ReconcileRecorder,
+    version?: string,
+  ): BalancerReconciledEvent {
     const { cause, error, tookMillis, way } = summary;
-    const nodes = this.#collectChangedNodes(this.#loop.reconciler.observer.observed);
+    const changed = this.#collectChangedNodes(this.#loop.reconciler.observer.observed);
+    const nodes = run.handlerRuns.length > 0 ? listRunMembers(run) : changed;
     // Failed servers are taken out of rotation outside a reconciliation, so the proxy may have been
     // updated before this one started.
     const updateMethod = way === "none" && nodes.length > 0 ? "runtime" : way;
@@ -333,6 +342,16 @@ export class BalancerReporter {
     const wall = new Date(Date.parse(this.#ctx.host.wallClock()) + at - this.#ctx.host.now());
     return Number.isNaN(wall.getTime()) ? null : wall.toISOString();
   }
+}
+
+/**
+ * Returns the members for which the handler pool's scripts have run, or have failed if any has. The
+ * servers that have changed meanwhile include those whose runs have only begun.
+ */
+function listRunMembers({ handlerRuns }: ReconcileRecorder): readonly string[] {
+  const failed = handlerRuns.filter(({ isOk }) => !isOk);
+  const runs = failed.length > 0 ? failed : handlerRuns;
+  return [...new Set(runs.flatMap(({ nodes }) => nodes))].sort(compareStrings);
 }
 
 function isSameRouting(a: readonly LiveServer[] = [], b: readonly LiveServer[] = []): boolean {

@@ -71,6 +71,15 @@ describe("the progress", () => {
     expect(site.pool.readProgress().error).toContain("for web0, web1, web2, web3, web4: failed");
   });
 
+  test("lists the failed joins only while no other change has failed", async () => {
+    const site = await createPool(["member-join=add", "member-leave=remove"], [a]);
+    site.fail(/./);
+    await site.deliver([a, b]);
+    expect(site.pool.readProgress().failedJoins).toEqual(["b"]);
+    await site.deliver([b]);
+    expect(site.pool.readProgress().failedJoins).toEqual([]);
+  });
+
   test("has the earliest retry", async () => {
     const site = await createPool(["member-join=add", "member-leave=remove"], [a]);
     const failedAt = site.now;
