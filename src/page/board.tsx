@@ -17,6 +17,7 @@ import {
   maxDisplayedNameLength,
   sortHighlightedFirst,
 } from "./lanes.ts";
+import { getFocusedMember } from "./member-focus.ts";
 import { type DisplayStatus, getDisplayStatus, getMemberRtt, getMemberTag } from "./members.ts";
 
 interface BoardProps {
@@ -43,9 +44,10 @@ export const MemberBoard = memo(function MemberBoard(props: BoardProps): JSX.Ele
     const options = [
       ...(containerRef.current?.querySelectorAll<HTMLElement>("[data-member]") ?? []),
     ];
-    const next = findNeighbour(options, selected, event.key);
+    const next = findNeighbour(options, selected ?? getFocusedMember(event), event.key);
     if (next === undefined) return;
     event.preventDefault();
+    containerRef.current?.focus({ preventScroll: true });
     next.scrollIntoView({ block: "nearest" });
     select(next.dataset.member ?? "");
   };
@@ -125,6 +127,7 @@ function findNeighbour(
   const index = options.findIndex(({ dataset }) => dataset.member === selected);
   const from = options[index];
   if (key === "Home" || (from === undefined && key.startsWith("Arrow"))) return options[0];
+  if (key === "Enter") return from;
   if (key === "End") return options.at(-1);
   if (key === "ArrowRight") return options[index + 1];
   if (key === "ArrowLeft") return options[index - 1];

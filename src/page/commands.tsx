@@ -21,14 +21,26 @@ type AgentInfo = Pick<
  * name cannot safely be used as a command-line argument.
  */
 export function suggestWhyCommand(agent: AgentInfo, member: string): SuggestedCommand | undefined {
-  const { name, rpc, rpcAuth } = agent;
-  if (rpc === "" || /^-|\p{C}/u.test(member)) return undefined;
+  return /^-|\p{C}/u.test(member) ? undefined : suggestRpcCommand(agent, "why", member);
+}
+
+/** Returns the command that repeats a handler's run, or undefined if the agent has RPC disabled. */
+export function suggestRerunCommand(agent: AgentInfo, runId: number): SuggestedCommand | undefined {
+  return suggestRpcCommand(agent, "handlers rerun", String(runId));
+}
+
+function suggestRpcCommand(
+  { name, rpc, rpcAuth }: AgentInfo,
+  command: string,
+  argument: string,
+): SuggestedCommand | undefined {
+  if (rpc === "") return undefined;
   const address = rpc === "127.0.0.1:7373" ? "" : ` -rpc-addr=${shellQuoteIfNeeded(rpc)}`;
   return {
     where: isLoopbackAddress(rpc)
       ? `Run on the same host as ${name}:`
       : `Run on a host that can reach ${rpc}:`,
-    command: `gossipd why${address} ${shellQuoteIfNeeded(member)}`,
+    command: `gossipd ${command}${address} ${shellQuoteIfNeeded(argument)}`,
     hints: rpcAuth ? ["This agent requires an RPC token. Set SERF_RPC_AUTH first."] : [],
   };
 }

@@ -1,6 +1,8 @@
 import type { JSX } from "preact";
 import { findFailedRun } from "../observe/handler-failure.ts";
-import type { HandlerStatus } from "../observe/handler-run.ts";
+import type { HandlerRun, HandlerStatus } from "../observe/handler-run.ts";
+import type { LocalAgentInfo } from "../observe/member-info.ts";
+import { CopyableCommand, suggestRerunCommand } from "./commands.tsx";
 import { describeRunResult } from "./descriptions.ts";
 import {
   formatCoarseDuration,
@@ -12,7 +14,11 @@ import {
 import { useAgentNow } from "./hooks.ts";
 
 /** Shows each event handler's current or last run and backlog, and the output of a failed run. */
-export function HandlersCard({ handlers }: { handlers: readonly HandlerStatus[] }): JSX.Element {
+export function HandlersCard(props: {
+  handlers: readonly HandlerStatus[];
+  self: LocalAgentInfo;
+}): JSX.Element {
+  const { handlers, self } = props;
   const failing = handlers.filter(hasFailed).length;
   return (
     <details class="card handlers" aria-label="Event handlers" open>
@@ -32,16 +38,24 @@ export function HandlersCard({ handlers }: { handlers: readonly HandlerStatus[] 
           </tr>
         </thead>
         {handlers.map((handler) => (
-          <HandlerRows key={`${handler.kind} ${handler.script}`} handler={handler} />
+          <HandlerRows key={`${handler.kind} ${handler.script}`} handler={handler} self={self} />
         ))}
       </table>
     </details>
   );
 }
 
-function HandlerRows({ handler }: { handler: HandlerStatus }): JSX.Element {
+function HandlerRows({
+  handler,
+  self,
+}: {
+  handler: HandlerStatus;
+  self: LocalAgentInfo;
+}): JSX.Element {
   const { filters, script, waiting } = handler;
   const output = sanitizeOutput(findFailedRun(handler)?.output ?? "");
+  const abandoned = findAbandonedRun(handler);
+  const rerun = abandoned && suggestRerunCommand(self, abandoned.id);
   return (
     <tbody data-handler={script}>
       <tr class={hasFailed(handler) ? "attention" : ""}>
@@ -57,6 +71,14 @@ function HandlerRows({ handler }: { handler: HandlerStatus }): JSX.Element {
         <tr>
           <td colSpan={3}>
             <pre>{output}</pre>
+          </td>
+        </tr>
+      )}
+      {rerun && (
+        <tr>
+          <td colSpan={3}>
+            <p>This run is not retried. Repeat it when you have repaired the script.</p>
+            <CopyableCommand suggestion={rerun} />
           </td>
         </tr>
       )}
@@ -80,6 +102,14 @@ function RunStatus({ handler }: { handler: HandlerStatus }): JSX.Element {
       {sanitizeText(status)} <small>{sanitizeText(note)}</small>
     </>
   );
+}
+
+/** Returns the failed run that nothing but a rerun will replace. A query cannot be rerun. */
+function findAbandonedRun(handler: HandlerStatus): HandlerRun | undefined {
+  const { resting, retriedRun, running } = handler;
+  const run = findFailedRun(handler);
+  const isIdle = running === null && resting === null && retriedRun === undefined;
+  return isIdle && !run?.event.startsWith("query:") ? run : undefined;
 }
 
 function hasFailed(handler: HandlerStatus): boolean {

@@ -11,7 +11,7 @@ import {
   pluralize,
   sanitizeText,
 } from "./format.ts";
-import { useAgentNow, usePageActions } from "./hooks.ts";
+import { useAgentNow } from "./hooks.ts";
 import { StatusIcon, TagButtons, TextWithMemberLinks } from "./inline.tsx";
 import type { DisplayStatus } from "./members.ts";
 import type { TrackedMember } from "./state.ts";
@@ -24,10 +24,10 @@ export function MemberDetails(props: {
   status: DisplayStatus;
   self: LocalAgentInfo;
   history: readonly EventHistoryEntry[];
+  onClose: () => void;
 }): JSX.Element {
-  const { history, self, status } = props;
+  const { history, onClose, self, status } = props;
   const { info: member, rttSamples } = props.member;
-  const { select } = usePageActions();
   const now = useAgentNow();
   const { name, address, tags, rttMillis, lastRttMillis, lastAckedAt, lostProbes } = member;
   const { suspectedBy, suspectedSince } = member;
@@ -47,7 +47,7 @@ export function MemberDetails(props: {
           class="quiet"
           aria-label="Close"
           title="Close (Esc)"
-          onClick={() => select(undefined)}
+          onClick={onClose}
         >
           ✕
         </button>

@@ -9,6 +9,7 @@ import type { MemberInfo } from "../observe/member-info.ts";
 import { formatElapsed, formatTimeAgo, sanitizeText } from "./format.ts";
 import { memo, useAgentNow, useElementSize, usePageActions } from "./hooks.ts";
 import { StatusIcon, TagButtons } from "./inline.tsx";
+import { getFocusedMember } from "./member-focus.ts";
 import {
   getDisplayStatus,
   getMemberRtt,
@@ -76,16 +77,20 @@ export const MemberList = memo(function MemberList(props: ListProps): JSX.Elemen
 
   const onKeyDown = (event: KeyboardEvent) => {
     const page = Math.max(1, Math.floor(height / rowHeight) - 1);
+    const current = selected ?? getFocusedMember(event);
+    const start = rows.findIndex(({ name }) => name === current);
     const targetIndex = {
-      ArrowDown: index + 1,
-      ArrowUp: index - 1,
-      PageDown: index + page,
-      PageUp: index - page,
+      Enter: start,
+      ArrowDown: start + 1,
+      ArrowUp: start - 1,
+      PageDown: start + page,
+      PageUp: start - page,
       Home: 0,
       End: rows.length - 1,
     }[event.key];
     if (targetIndex === undefined || rows.length === 0) return;
     event.preventDefault();
+    scrollRef.current?.focus({ preventScroll: true });
     select(rows[Math.max(0, Math.min(rows.length - 1, targetIndex))]?.name);
   };
 

@@ -1,6 +1,6 @@
 import { tryParseJson } from "../base/json/json-object.ts";
 import type { MemberInfo } from "../observe/member-info.ts";
-import { type DisplayStatus, getDisplayStatus, getMemberTag } from "./members.ts";
+import { type DisplayStatus, getDisplayStatus } from "./members.ts";
 
 /**
  * The criteria of a member search. Every term in `text` must match, and the member's status must be
@@ -24,9 +24,9 @@ export function isSearchActive({ text, statuses }: MemberSearch): boolean {
 }
 
 /**
- * Returns a predicate for a search. A term like `role=web` or `team="web ops"` matches exactly that tag,
+ * Returns a predicate for a search. A term like `role=web` or `team="web ops"` matches that whole tag,
  * and `role=` any value of it. It also matches a name that contains it. Any other term matches a
- * substring of the name, the address or a tag, in any case.
+ * substring of the name, the address or a tag. Case is ignored throughout.
  */
 export function createSearchFilter({ text, statuses }: MemberSearch): MemberPredicate {
   const terms = (text.match(termPattern) ?? []).map(parseTerm);
@@ -44,13 +44,11 @@ export function formatTagTerm(key: string, value: string): string {
 function parseTerm(term: string): MemberPredicate {
   const [, quotedKey, quotedValue = ""] = tagTermPattern.exec(term) ?? [];
   if (quotedKey === undefined) return createSubstringFilter(unquote(term).toLowerCase());
-  const [key, value] = [unquote(quotedKey), unquote(quotedValue)];
-  const hasTag: MemberPredicate =
-    quotedValue === ""
-      ? (member) => getMemberTag(member, key) !== undefined
-      : (member) => getMemberTag(member, key) === value;
-  const partOfName = `${key}=${value}`.toLowerCase();
-  return (member) => hasTag(member) || member.name.toLowerCase().includes(partOfName);
+  const [key, value] = [unquote(quotedKey).toLowerCase(), unquote(quotedValue).toLowerCase()];
+  const isWantedTag = ([tagKey, tagValue]: readonly [string, string]): boolean =>
+    tagKey.toLowerCase() === key && (quotedValue === "" || tagValue.toLowerCase() === value);
+  return ({ name, tags }) =>
+    Object.entries(tags).some(isWantedTag) || name.toLowerCase().includes(`${key}=${value}`);
 }
 
 function createSubstringFilter(substring: string): MemberPredicate {

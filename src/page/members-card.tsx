@@ -1,5 +1,5 @@
 import type { JSX, RefObject } from "preact";
-import { useMemo, useRef, useState } from "preact/hooks";
+import { useMemo, useState } from "preact/hooks";
 import type { LocalAgentInfo, MemberInfo } from "../observe/member-info.ts";
 import { MemberBoard } from "./board.tsx";
 import { CopyableCommand, suggestJoinCommand } from "./commands.tsx";
@@ -7,6 +7,7 @@ import { formatNumber, pluralize, sanitizeText } from "./format.ts";
 import { useIsNarrowViewport, usePageActions } from "./hooks.ts";
 import { StatusIcon, ToggleButton } from "./inline.tsx";
 import { countNonAliveStatuses, findGroupingTags, groupMembersByTag } from "./lanes.ts";
+import { findMemberView } from "./member-focus.ts";
 import { MemberList } from "./member-list.tsx";
 import {
   createSearchFilter,
@@ -38,7 +39,6 @@ const views = { board: "Groups", list: "List" } as const;
 export function MembersCard(props: MembersProps): JSX.Element {
   const { members, self, selected, search, searchInputRef, onSearch } = props;
   const { select } = usePageActions();
-  const card = useRef<HTMLElement>(null);
   const [sorting, setSorting] = useState<SortOrder>({ column: "status", descending: false });
   const isPhone = useIsNarrowViewport();
   const [preferredView, setView] = useState<keyof typeof views>();
@@ -68,10 +68,10 @@ export function MembersCard(props: MembersProps): JSX.Element {
     event.preventDefault();
     select(result.name);
     // The view handles the next arrow keys.
-    card.current?.querySelector<HTMLElement>(".board, .rows")?.focus();
+    findMemberView()?.focus();
   };
   return (
-    <section ref={card} class="card members" aria-label="Members">
+    <section class="card members" aria-label="Members">
       <header>
         <h2>{pluralize(members.length, "member")}</h2>
         <fieldset class="counts" aria-label="Filter members by status">

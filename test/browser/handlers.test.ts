@@ -2,7 +2,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Browser } from "playwright-core";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
-import { Agent } from "../support/agent/agents.ts";
+import { Agent, runCli } from "../support/agent/agents.ts";
 import { freshIp } from "../support/harness/loopback.ts";
 import { startBrowser } from "../support/page/browser.ts";
 import { getPageViolations, openPage } from "../support/page/open-page.ts";
@@ -39,7 +39,18 @@ test("the page shows each handler's last result, its backlog and the output of a
   await expect
     .poll(() => readCells("echo"))
     .toEqual([expect.stringMatching(/^ok member-join/), "0"]);
+  expect(await page.textContent(".handlers")).not.toContain("rerun");
   expect(getPageViolations(page)).toEqual({ errors: [], externalRequests: [] });
+});
+
+test("the page names the rerun that clears the failure of a repaired handler", async () => {
+  const marker = join(tempDir(), "repaired");
+  const { page } = await start(`-event-handler=member-join=test -e ${marker}`);
+  const command = await page.locator(".handlers code", { hasText: "handlers rerun" }).innerText();
+  writeFileSync(marker, "");
+  expect(await runCli("gossipd", command.split(" ").slice(1))).toMatchObject({ code: 0 });
+  await page.locator(".handlers .pill").waitFor({ state: "detached" });
+  expect(await page.textContent(".handlers")).not.toContain("rerun");
 });
 
 test("the headline and the title clear when a reload corrects a mistyped handler", async () => {

@@ -24,9 +24,10 @@ async function startRemoteAgent(httpToken: string) {
     });
   let agent = await start(httpToken);
   onTestFinished(() => agent.kill());
-  const changeToken = async (value: string): Promise<void> => {
+  const changeToken = async (value: string): Promise<Agent> => {
     await agent.kill();
     agent = await start(value);
+    return agent;
   };
   return { url: `http://${agent.ip}:7380/`, changeToken };
 }
@@ -91,6 +92,19 @@ describe.skipIf(shouldSkip)("a browser on another host", () => {
 
     await page.waitForSelector('[data-connection="live"]');
     expect(prompts).toHaveLength(2);
+  });
+
+  test("shows the restarted agent's data after the token has changed and a wrong password was entered", async () => {
+    const { changeToken, url } = await startRemoteAgent(token);
+    const { page, prompts } = await openWithPasswords(url, [token, token, "new"]);
+    await page.waitForSelector('[data-connection="live"]');
+    const agent = await changeToken("new");
+    await expect.poll(() => prompts).toHaveLength(3);
+    await page.waitForSelector('[data-connection="live"]');
+
+    await agent.cli(["tags", "-set", "role=changed"]);
+    await page.locator('[data-member="n1"]', { hasText: "changed" }).waitFor();
+    expect(prompts).toHaveLength(3);
   });
 
   test("does not ask for a changed token again after a cancelled prompt, until Sign in is selected", async () => {

@@ -470,6 +470,53 @@ test("closes the event stream in a hidden tab and reopens it when the tab is vis
   expect(scripted.streams).toBe(1);
 });
 
+test("does not call the data live while only heartbeats are answered", async () => {
+  const scripted = createHealthyAgent();
+  const page = await open(scripted);
+  await page.waitForSelector('[data-connection="live"]');
+  const released = Promise.withResolvers<void>();
+  await page.route("**/v1/lb", async (route) => {
+    await released.promise;
+    await route.continue().catch(() => {});
+  });
+  await page.waitForSelector('[data-connection="outdated"]');
+  expect(await page.textContent(".stale-note")).toContain("slow to send its state");
+  released.resolve();
+  await page.waitForSelector('[data-connection="live"]');
+});
+
+test("a page that is opened in a hidden tab shows a failure in its title, pauses, and catches up when it is shown", async () => {
+  const scripted = new ScriptedAgent(fiveMembers());
+  agent = scripted;
+  await scripted.start();
+  const page = await (await browser.newContext()).newPage();
+  await page.clock.install();
+  // A hidden tab gets no animation frames. A jump of the clock must not time out a request.
+  await page.addInitScript(`
+    window.isHidden = true;
+    Object.defineProperty(document, "hidden", { get: () => isHidden });
+    const requestFrame = requestAnimationFrame;
+    requestAnimationFrame = (callback) => (isHidden ? 0 : requestFrame(callback));
+    AbortSignal.timeout = () => new AbortController().signal;
+  `);
+  await page.goto(scripted.url);
+  await expect.poll(() => page.title()).toBe("edge-1 · gossipd");
+  const web1 = scripted.member("web-1");
+  scripted.set("member-failed", { ...web1, status: "failed" });
+  await expect.poll(() => page.title()).toBe("web-1 failed · edge-1 · gossipd");
+
+  await page.clock.fastForward(30_000);
+  // The mock sends no keep-alives, so an event must keep the stream from timing out.
+  scripted.set("member-join", web1);
+  await expect.poll(() => page.title()).toBe("edge-1 · gossipd");
+  await page.clock.fastForward(35_000);
+  await expect.poll(() => page.title()).toBe("Paused · edge-1 · gossipd");
+
+  scripted.setSilently({ ...scripted.member("web-2"), status: "failed" });
+  await page.evaluate(`isHidden = false; document.dispatchEvent(new Event("visibilitychange"))`);
+  await expect.poll(() => page.title()).toBe("web-2 failed · edge-1 · gossipd");
+});
+
 test("does not take the error page of a reverse proxy for the agent's sign of life", async () => {
   const page = await open(createHealthyAgent());
   await page.route("**/healthz", (route) => route.fulfill({ status: 504, body: "Timeout" }));

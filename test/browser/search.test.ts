@@ -96,3 +96,18 @@ test.for(["Groups", "List"])(
     await waitForDetails(page, "web-2");
   },
 );
+
+test.for(["Groups", "List"])(
+  "in the %s view, Esc in a member's details returns the focus to that member",
+  async (view) => {
+    const page = await openScriptedPage(browser, createAgent());
+    await page.getByRole("button", { name: view }).click();
+    await page.click('[data-member="web-1"]');
+    await page.locator(".details .tag").first().focus();
+    await page.keyboard.press("Escape");
+    await page.locator(".details").waitFor({ state: "detached" });
+    expect(await page.evaluate("document.activeElement.dataset.member")).toBe("web-1");
+    await page.keyboard.press("Enter");
+    await waitForDetails(page, "web-1");
+  },
+);

@@ -66,13 +66,18 @@ describe("member search", () => {
   );
 
   test("the term for a tag finds only the member that has exactly that tag", () => {
-    const values = ["web", "Web", "web-canary", "web ops", "", "a=b", 'say "hi"', "a\\ b", "a\nb"];
+    const values = ["web", "web-canary", "web ops", "", "a=b", 'say "hi"', "a\\ b", "a\nb"];
     const tags = ["role", "my role", "a=b"].flatMap((key) => values.map((value) => [key, value]));
     const all = tags.map(([key, value]) => createMemberInfo("n", { tags: { [key]: value } }));
     for (const [index, [key, value]] of tags.entries()) {
       const text = formatTagTerm(key, value);
       expect(all.filter(createSearchFilter({ text, statuses: [] })), text).toEqual([all[index]]);
     }
+  });
+
+  test.for(["zone=eu-1", "ZONE=Eu-1", "zone="])("%s finds the tag Zone=EU-1", (text) => {
+    const member = createMemberInfo("n", { tags: { Zone: "EU-1" } });
+    expect(createSearchFilter({ text, statuses: [] })(member)).toBe(true);
   });
 
   test("treats a blank search as inactive", () => {
