@@ -1,4 +1,5 @@
 import type { AgentConfig } from "../../agent/config/config.ts";
+import { listHandlerNotes } from "../../agent/config/handler-mistakes.ts";
 import {
   type ConfigSource,
   defaultConfigSource,
@@ -48,8 +49,7 @@ const checkCommand: CliCommand = {
     const { config, errorLines: errors, hasMistakes } = await checkConfig(inputs);
     const problems = await findHandlerProblems(config.handlers, terminal.env);
     const handlerWarnings = problems.map(formatHandlerWarning);
-    const notes =
-      errors.length > 0 ? [] : [...listAccessNotes(config.settings), ...listCheckNotes(config)];
+    const notes = errors.length > 0 ? [] : listNotes(config);
     const lines = [...notes, ...config.warnings, ...handlerWarnings, ...errors];
     for (const line of lines) terminal.out(`${escapeControlCharacters(line)}\n`);
     if (errors.length > 0) return 1;
@@ -115,6 +115,12 @@ function listCheckNotes({ origins, settings }: AgentConfig): readonly string[] {
   return [
     `Note: "gossipd agent" runs the readiness checks too, and its member is not ready until they pass; keep them from an agent without that application, such as a load balancer's (${names})`,
   ];
+}
+
+/** Returns what follows from a valid configuration, and is not necessarily a mistake. */
+function listNotes(config: AgentConfig): readonly string[] {
+  const { settings } = config;
+  return [...listAccessNotes(settings), ...listCheckNotes(config), ...listHandlerNotes(settings)];
 }
 
 type SettingView = ReturnType<typeof describeSetting>;

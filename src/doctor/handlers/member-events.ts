@@ -1,5 +1,10 @@
 import { getMemberServiceState, type Member } from "../../base/cluster/member.ts";
 import { shellQuoteIfNeeded } from "../../base/text/shell-words.ts";
+import {
+  describeDivertedFailure,
+  divertedFailureRemedy,
+  listDivertedFailures,
+} from "../../observe/diverted-failures.ts";
 import { type Finding, FindingCollector, formatNameList } from "../finding.ts";
 import type { ConfiguredHandler } from "./handlers.ts";
 
@@ -30,5 +35,16 @@ export function checkMemberEventCoverage(
       remedy: usePool,
     });
   }
+  return findings.all;
+}
+
+/**
+ * Names the leave scripts of a handler pool that get no failures. Doctor cannot tell whether the other
+ * script removes the server. The configuration's own warnings cover a script that also takes joins.
+ */
+export function checkDivertedFailures(handlers: readonly ConfiguredHandler[]): readonly Finding[] {
+  const findings = new FindingCollector("handler", "removal of failed servers");
+  for (const failure of listDivertedFailures(handlers).filter(({ takesJoins }) => !takesJoins))
+    findings.skip(describeDivertedFailure(failure), { remedy: divertedFailureRemedy });
   return findings.all;
 }

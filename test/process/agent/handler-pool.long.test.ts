@@ -206,6 +206,26 @@ test("warns at start-up and in doctor if an alert takes the failures from the po
   expect(lb.combinedOutput).toContain(warning);
 });
 
+test("notes at start-up, in config check and in doctor that a leave script gets no failures", async ({
+  expect,
+  start,
+}) => {
+  const flags = [
+    "-handler-pool=role=web",
+    "-event-handler=member-join=sort",
+    "-event-handler=member-leave=cat",
+    "-event-handler=member-failed=true",
+  ];
+  const lb = await start(flags);
+  const note = /"cat" does not run when a server fails, because "true".*"background:"/s;
+  const result = { code: 0, stdout: expect.stringMatching(note) };
+  expect(await run(lb, "doctor")).toMatchObject(result);
+  const check = await runCli("gossipd", ["config", "check", "-bind=127.0.0.1", ...flags]);
+  expect(check).toMatchObject(result);
+  expect(check.stdout).toContain("The configuration is valid.");
+  expect(lb.combinedOutput.match(/INFO.*leave handler does not run.*script=cat/g)).toHaveLength(1);
+});
+
 test("names a server without a port tag in lb status and doctor until it has one", async ({
   directory,
   expect,

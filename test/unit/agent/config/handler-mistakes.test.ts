@@ -1,6 +1,9 @@
 import { expect, test } from "vitest";
 import { loadConfig } from "../../../../src/agent/config/config.ts";
-import { findMissingHandlerEvents } from "../../../../src/agent/config/handler-mistakes.ts";
+import {
+  findMissingHandlerEvents,
+  listHandlerNotes,
+} from "../../../../src/agent/config/handler-mistakes.ts";
 
 const update = "member-join,member-leave=./update.sh --token secret";
 const alert = "retry:member-failed=./alert.sh --token secret";
@@ -29,6 +32,21 @@ test.for([
 ])("does not warn of missed failures with %s", ([, eventHandlers]) => {
   expect(findMissingHandlerEvents({ eventHandlers, handlerPool: "role=web" })).toEqual([]);
 });
+
+test.for([
+  { name: "an alert", other: alert, notes: 1 },
+  { name: "an alert in the background", other: `background:${alert}`, notes: 0 },
+  { name: "a handler for all events", other: "./log.sh", notes: 0 },
+  { name: "itself", other: "member-failed=./remove.sh", notes: 0 },
+  { name: "an alert without a pool", other: alert, handlerPool: "", notes: 0 },
+])(
+  "gives $notes notes for a leave script beside $name",
+  ({ handlerPool = "role=web", notes, other }) => {
+    const eventHandlers = ["member-join=./add.sh", "member-leave=./remove.sh", other];
+    const note = expect.stringMatching(/^Note: .*remove.sh.* does not run(?!.*secret).*alert.sh/);
+    expect(listHandlerNotes({ eventHandlers, handlerPool })).toEqual(Array(notes).fill(note));
+  },
+);
 
 test("warns that a background handler does not apply a pool's changes", () => {
   const eventHandlers = ["member-join=./add.sh", "background:*=./notify.sh"];
