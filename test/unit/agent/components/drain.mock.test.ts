@@ -1,6 +1,7 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import { DrainCoordinator } from "../../../../src/agent/components/drain.ts";
 import { queryMembers } from "../../../../src/rpc/query-members.ts";
+import { createMember } from "../../../support/members.ts";
 import { RecordedLog } from "../../../support/recorded-log.ts";
 
 vi.mock("../../../../src/rpc/query-members.ts");
@@ -46,5 +47,34 @@ test.for([
   "a stop waits $duration ms for $balancer with an open request (application: $hasApp)",
   async ({ balancer, duration, hasApp }) => {
     expect(await measureDrain(balancer, hasApp ? {} : undefined)).toBe(duration);
+  },
+);
+
+test.for([
+  { successor: "has its address", changes: {}, outcome: "assumed" },
+  { successor: "has another address", changes: { ip: "10.0.0.2" }, outcome: "unconfirmed" },
+  { successor: "has another gossip port", changes: { port: 7947 }, outcome: "unconfirmed" },
+  { successor: "has another name", changes: { tags: { balancer: "b" } }, outcome: "unconfirmed" },
+])(
+  "beside a departed balancer, a stop is $outcome if the alive one $successor",
+  async ({ changes, outcome }) => {
+    const old = { ip: "10.0.0.1", port: 7946, tags: { balancer: "edge" } };
+    const successor = createMember("new", { ...old, ...changes });
+    const balancer = successor.tags.get("balancer");
+    const response = { balancer, node: "web1", state: "out", inUse: 0 };
+    vi.mocked(queryMembers).mockImplementation(async (_client, _request, onResponse) => {
+      onResponse({ from: "new", payload: Buffer.from(JSON.stringify(response)) });
+    });
+    const coordinator = new DrainCoordinator({
+      log: new RecordedLog(),
+      liveSettings: { settings: {} },
+      serf: {
+        local: createMember("web1", { tags: { state: "draining" } }),
+        members: () => [createMember("old", { ...old, status: "left" }), successor],
+      },
+    });
+    await coordinator.start();
+    expect(coordinator.outcome).toBe(outcome);
+    expect(coordinator.warnings).toHaveLength(outcome === "assumed" ? 0 : 1);
   },
 );
