@@ -1,4 +1,4 @@
-import { type ProcessEntry, readProcessEntrySync } from "./processes.ts";
+import { type ProcessEntry, readProcessEntry } from "./processes.ts";
 
 /**
  * Whether a process is probably a command that a person has typed, rather than something that a script
@@ -10,7 +10,7 @@ import { type ProcessEntry, readProcessEntrySync } from "./processes.ts";
 export function isTypedCommand(
   command: ProcessEntry,
   sinceTicks: number,
-  readEntry: typeof readProcessEntrySync = readProcessEntrySync,
+  readEntry: typeof readProcessEntry = readProcessEntry,
 ): boolean {
   const isInForeground = command.foregroundPgid > 0 && command.foregroundPgid === command.pgid;
   if (!isInForeground || isInOwnJob(command, readEntry)) return false;
@@ -30,7 +30,7 @@ export function isTypedCommand(
  * Whether the process was started together with the agent, or by it, on the agent's terminal. Under
  * `docker run -t`, the entrypoint's services and the application of `gossipd run` are in the foreground.
  */
-function isInOwnJob(command: ProcessEntry, readEntry: typeof readProcessEntrySync): boolean {
+function isInOwnJob(command: ProcessEntry, readEntry: typeof readProcessEntry): boolean {
   const self = readEntry("self");
   if (self === undefined) return false;
   if (command.pgid === self.pgid) return true;

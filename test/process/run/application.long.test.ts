@@ -2,7 +2,7 @@ import { chmodSync, existsSync, readFileSync, rmSync, writeFileSync } from "node
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { readProcessEntrySync } from "../../../src/system/processes/processes.ts";
+import { readProcessEntry } from "../../../src/system/processes/processes.ts";
 import { isProcessAlive, runTest } from "../../support/agent/run-fixture.ts";
 import { gossipdBin } from "../../support/harness/agent-process.ts";
 import { eventually, pause } from "../../support/harness/waiting.ts";
@@ -14,9 +14,7 @@ const ignoreTermScript = "trap '' TERM; echo deaf; while :; do sleep 0.1; done";
 
 /** The agent does not wait until the system has reaped an orphan, so a zombie does not count. */
 function isRunning(pid: number): boolean {
-  return process.platform === "linux"
-    ? readProcessEntrySync(pid) !== undefined
-    : isProcessAlive(pid);
+  return process.platform === "linux" ? readProcessEntry(pid) !== undefined : isProcessAlive(pid);
 }
 
 test("passes stdin and stdout to the application and exits with its status", async ({ run }) => {

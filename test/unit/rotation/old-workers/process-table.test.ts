@@ -2,7 +2,7 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { ProcessTable } from "../../../../src/rotation/old-workers/process-table.ts";
-import { listPids, readProcessEntrySync } from "../../../../src/system/processes/processes.ts";
+import { listPids, readProcessEntry } from "../../../../src/system/processes/processes.ts";
 
 /** Starts a shell that turns into `sleep` on request. */
 function startShell() {
@@ -11,7 +11,7 @@ function startShell() {
   const pid = child.pid as number;
   const exec = async () => {
     child.stdin.end("\n");
-    await expect.poll(() => readProcessEntrySync(pid)?.name).toBe("sleep");
+    await expect.poll(() => readProcessEntry(pid)?.name).toBe("sleep");
   };
   return { child, exec, pid };
 }
@@ -44,6 +44,6 @@ describe.runIf(process.platform === "linux")("ProcessTable", () => {
     expect(await findParent()).toBe(parent.pid);
     parent.stdin.end();
     await once(parent, "exit");
-    expect(await findParent()).toBe(readProcessEntrySync(pid)?.ppid);
+    expect(await findParent()).toBe(readProcessEntry(pid)?.ppid);
   });
 });
