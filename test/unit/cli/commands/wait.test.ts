@@ -426,12 +426,19 @@ describe("wait -lb-applied", () => {
 });
 
 test("wait succeeds once real agents have joined, settled and agreed on the member list", async () => {
-  const agent = await startEmbeddedAgent({ name: "one", rpcAddr: "127.0.0.1:0" });
+  // The local profile gives a join only one second, which a busy machine can exceed.
+  const profile = "lan";
+  const agent = await startEmbeddedAgent({ name: "one", profile, rpcAddr: "127.0.0.1:0" });
   const port = Number(/:(\d+)$/.exec(agent.rpcAddress ?? "")?.[1]);
   const flags = ["-members=2", "-tag", "role=web", "-settled", "-agree", "-timeout=60s"];
   const { result } = startCommand({ host: "127.0.0.1", port }, "wait", ...flags);
   for (const name of ["two", "three"]) {
-    await startEmbeddedAgent({ name, join: [getGossipAddress(agent)], tags: { role: "web" } });
+    await startEmbeddedAgent({
+      name,
+      profile,
+      join: [getGossipAddress(agent)],
+      tags: { role: "web" },
+    });
   }
   expect(await result).toEqual({
     code: 0,
