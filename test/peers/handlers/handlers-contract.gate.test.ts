@@ -3,6 +3,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { RpcClient } from "../../../src/rpc/client.ts";
 import { Agent } from "../../support/agent/agents.ts";
+import { printSerfVariables } from "../../support/handlers/handler-events.ts";
 import { handlersDir, Sandbox } from "../../support/handlers/handler-sandbox.ts";
 import { rpcPort } from "../../support/harness/agent-process.ts";
 import { freshNet } from "../../support/harness/loopback.ts";
@@ -17,7 +18,7 @@ import { missingPrograms } from "../../support/system/programs.ts";
 const recordingScript = [
   'cd "$DIR" || exit; f=$SERF_SELF_NAME.$SERF_EVENT',
   'if [ "$SERF_QUERY_NAME" = barrier ]; then exec echo reached; fi',
-  "env | grep ^SERF_ | grep -v -e ^SERF_SELF_NAME= -e ^SERF_MEMBER_PORTS= -e ^SERF_RPC_ADDR= | sort >$f.env",
+  `${printSerfVariables} | grep -v ^SERF_SELF_NAME= >$f.env`,
   "cat >>$f.in",
   "case $SERF_QUERY_NAME in",
   "load) echo 0.42; echo 0.43 >&2 ;;",

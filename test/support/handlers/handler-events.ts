@@ -48,3 +48,7 @@ export function createRecordingLog(): StructuredLogger & { readonly lines: strin
     error: line("ERR"),
   };
 }
+
+/** A shell command that prints the variables which Serf gives a handler, and none of gossipd's own. */
+export const printSerfVariables =
+  "env | grep -E '^SERF_(EVENT|SELF_(NAME|ROLE)|TAG_[^=]*|USER_(EVENT|LTIME)|QUERY_(NAME|LTIME))=' | sort";

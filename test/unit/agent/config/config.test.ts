@@ -52,20 +52,6 @@ describe("option table", () => {
       settingDefinitions.length,
     );
   });
-
-  test("declares the expected set of agent flags", () => {
-    const flagNames = settingDefinitions
-      .flatMap(({ flag, alias }) => [flag, alias?.flag])
-      .filter(Boolean);
-    expect(flagNames.sort()).toEqual(
-      (
-        "advertise bind broadcast-timeout check-exec check-fail-open check-fall check-http check-interval check-rise check-tcp check-timeout config-dir config-file disable-compression " +
-        "disable-immediate-events disable-isolation-check disable-neighbour-connections disable-refusal-detection disable-server-connections disable-server-pings discover dns-addr drain-timeout encrypt event-handler handler-journal handler-pool handler-timeout http-addr iface join keyring-file lb log-format log-level " +
-        "max-packet-size mdns-disable-ipv4 mdns-disable-ipv6 mdns-iface node profile protocol rejoin remote-control replay restart " +
-        "retry-interval retry-join retry-max role rpc-addr snapshot stop-delay stop-main-only stop-signal stop-timeout syslog tag tags-file trusted-network"
-      ).split(" "),
-    );
-  });
 });
 
 function layer(

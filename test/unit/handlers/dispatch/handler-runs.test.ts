@@ -10,6 +10,7 @@ import { scheduleTimeout } from "../../../../src/system/timers.ts";
 import {
   createRecordingLog,
   memberEvent,
+  printSerfVariables,
   query,
   userEvent,
 } from "../../../support/handlers/handler-events.ts";
@@ -29,7 +30,7 @@ describe("handler input and environment", () => {
   ];
   const memberInput = {
     stdin: "w\\t1\t127.0.0.1\tweb\ta-b.c=1,2=3,role=web\n",
-    environment: ["SERF_MEMBER_PORTS=w\\t1\t127.0.0.1:8001"],
+    environment: [],
   };
   const cases: { event: SerfEvent; stdin: string; environment: string[] }[] = [
     { event: memberEvent("member-join", web), ...memberInput },
@@ -55,7 +56,7 @@ describe("handler input and environment", () => {
       const { hub, log, readOutput, waitForRuns } = createTestHub(
         filters.map(
           (filter, index) =>
-            `${filter}=cd $DIR || exit; env | grep ^SERF_ | sort >env${index}; cat >in${index}`,
+            `${filter}=cd $DIR || exit; ${printSerfVariables} >env${index}; cat >in${index}`,
         ),
       );
       hub.dispatch(event);
