@@ -8,7 +8,7 @@ type CommandEntry = readonly [summary: string, importModule: () => Promise<objec
 const commandGroups: Readonly<Record<string, Readonly<Record<string, CommandEntry>>>> = {
   "Agent commands": {
     agent: ["Run an agent", () => import("./commands/agent.ts")],
-    run: ["Run an application with a sidecar agent", () => import("./commands/run.ts")],
+    run: ["Run an agent that also starts an application", () => import("./commands/run.ts")],
     join: ["Join a cluster", () => import("./commands/membership.ts")],
     leave: [
       "Leave the cluster gracefully and stop the agent",
