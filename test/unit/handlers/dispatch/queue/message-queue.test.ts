@@ -48,17 +48,25 @@ test.for([
 
 test("an event behind a retry holds up no other script, even if its own is busy with an older one", async () => {
   const site = createManualHub(
+    "retry:user:0=gate",
     "user:1,user:4=other",
     "retry:user:2=hook",
-    "user:1,user:2=slow",
+    "user:0,user:1,user:2=slow",
     "user:1,user:3=last",
   );
-  // The retry of 2 stalls `slow`, whose second event 1 then stalls `last`, and with it the event 3.
-  await site.send(...["1", "2", "1", "3", "4"].map((name) => userEvent(name)));
-  for (const script of ["other", "slow"]) await site.finish(script);
-  expect(await site.finish("last")).toEqual(["hook user 2"]);
-  expect(await site.finish("hook", "failed")).toEqual(["other user 1"]);
-  expect(await site.finish("other")).toEqual(["other user 4"]);
+  // While the event 0 waits for its retry, the event 2 passes two events 1, and fails too.
+  await site.send(...["0", "1", "1", "2", "1", "3"].map((name) => userEvent(name)));
+  await site.finish("gate", "failed");
+  await site.finish("other");
+  await site.finish("other");
+  await site.advance(500);
+  await site.finish("hook", "failed");
+  await site.finish("other");
+  await site.advance(500);
+  await site.finish("gate");
+  expect(await site.finish("slow")).toEqual(["slow user 1"]);
+  // That retry stalls the third event 1 in `slow`, and therefore the event 3 in `last`.
+  expect(await site.send(userEvent("4"))).toEqual(["other user 4"]);
 });
 
 const names = ["1", "2", "3", "4"];
