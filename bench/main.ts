@@ -16,6 +16,7 @@ import { benchLb, lbUsage } from "./lb/run.ts";
 import { benchVirtualIp, virtualIpUsage } from "./lb/virtual-ip/run.ts";
 import { benchLifeguard, lifeguardUsage } from "./lifeguard/run.ts";
 import { benchObserve, observeUsage } from "./observe.ts";
+import { benchOverhead, overheadUsage } from "./overhead/run.ts";
 import { peersUsage } from "./peers/options.ts";
 import { benchPeers } from "./peers/run.ts";
 import { benchSimulator, runSimulator } from "./simulator.ts";
@@ -26,7 +27,7 @@ import { benchStorm, stormUsage } from "./storm/run.ts";
 const usage = `Usage: npm run bench -- BENCHMARK [OPTIONS]
 
 Benchmarks with real processes:
-${peersUsage}${churnUsage}${costUsage}${failoverUsage}${handlersUsage}${handlerCostUsage}${handlerPoolUsage}${poolGrowthUsage}${massDrainUsage}${overloadUsage}${consulUsage}${idleUsage}${lbUsage}${virtualIpUsage}  lb-idle
+${peersUsage}${churnUsage}${costUsage}${failoverUsage}${handlersUsage}${handlerCostUsage}${overheadUsage}${handlerPoolUsage}${poolGrowthUsage}${massDrainUsage}${overloadUsage}${consulUsage}${idleUsage}${lbUsage}${virtualIpUsage}  lb-idle
       Measure the CPU usage of an idle load balancer.
   dns
       Measure DNS throughput and CPU usage.
@@ -102,6 +103,10 @@ switch (benchmark) {
     break;
   case "observe":
     await benchObserve(args);
+    process.exit(0);
+    break;
+  case "overhead":
+    await benchOverhead(args);
     process.exit(0);
     break;
   case "overload":

@@ -34,13 +34,19 @@ export class FakeMembers {
   onUserEvent: () => void = () => {};
   readonly #ips: readonly string[];
   readonly #size: number;
+  readonly #getName: (index: number) => string;
   readonly #udpSockets: Socket[] = [];
   readonly #listeners: Server[] = [];
   readonly #silentIps = new Set<string>();
 
-  constructor(ips: readonly string[], size: number) {
+  constructor(
+    ips: readonly string[],
+    size: number,
+    getName = (index: number) => `made-up-${index}`,
+  ) {
     this.#ips = ips;
     this.#size = size;
+    this.#getName = getName;
   }
 
   async open(): Promise<void> {
@@ -126,7 +132,7 @@ export class FakeMembers {
       ["zone", `zone-${index % 5}`],
     ]);
     return {
-      node: `made-up-${index}`,
+      node: this.#getName(index),
       incarnation: 1,
       ip: Uint8Array.from(this.#getIp(index).split("."), Number),
       port: gossipPort,
