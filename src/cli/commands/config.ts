@@ -113,7 +113,7 @@ function listCheckNotes({ origins, settings }: AgentConfig): readonly string[] {
   const sources = [origins.checkTcp, origins.checkHttp, origins.checkExec].flat();
   const names = [...new Set(sources.map(formatConfigSource))].join(", ");
   return [
-    `Note: "gossipd agent" runs the readiness checks too, and its member is not ready until they pass; keep them from an agent without that application, such as a load balancer's (${names})`,
+    `Note: "gossipd agent" runs the readiness checks too, and its member is not ready until they pass; keep them from an agent without that application, because a load balancer that is not ready takes no virtual IP and is missing from DNS (${names})`,
   ];
 }
 
