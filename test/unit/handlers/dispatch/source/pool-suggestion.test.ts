@@ -16,7 +16,7 @@ test("names the flag once, for the first member with a port", async () => {
   await site.send(join("db", { role: "db" }), join("web1", web), join("web2", web));
   expect(site.log.lines).toEqual([
     expect.stringMatching(
-      /^WARN .*"web1".*-handler-pool role=web, and the servers with gossipd run"/,
+      /^WARN .*"web1".*-handler-pool role=web, and give the servers a readiness check"/,
     ),
   ]);
 });
