@@ -9,24 +9,24 @@ import { type Millis, seconds } from "../../base/units.ts";
 import type { RpcClient } from "../../rpc/client.ts";
 import { scheduleTimeout } from "../../system/timers.ts";
 import { UsageError } from "../argv.ts";
-import { listAbsentBalancers } from "../balancer-cluster.ts";
-import { checkBalancersInSync } from "../balancer-wait-condition.ts";
 import type { CliCommand, ParsedArgs, Terminal } from "../command.ts";
-import { warnAboutAbsentBalancers } from "../drain-report.ts";
 import { printErrorAdvice } from "../error-advice.ts";
 import { type AgentWatchState, watchAgent } from "../live/watch-agent.ts";
 import { escapeControlCharacters } from "../output.ts";
 import { connectAgentFromFlags, defineFlagsWithRpc, runUntilInterrupted } from "../rpc-options.ts";
 import { fetchGossipMembers, fetchMembers } from "../rpc-requests.ts";
-import { createServingCondition } from "../serving-wait-condition.ts";
 import { StatusLine } from "../status-line.ts";
+import { listAbsentBalancers } from "../wait/balancer-cluster.ts";
+import { checkBalancersInSync } from "../wait/balancer-wait-condition.ts";
+import { warnAboutAbsentBalancers } from "../wait/drain-report.ts";
+import { createServingCondition } from "../wait/serving-wait-condition.ts";
 import {
   checkMemberListsConverged,
   createMemberCountCondition,
   createMembershipSettledCondition,
   type WaitCondition,
   type WaitConditionState,
-} from "../wait-conditions.ts";
+} from "../wait/wait-conditions.ts";
 import { memberFilterFlags, parseMemberFilter, regexAnchoringHelpText } from "./members.ts";
 
 const defaultTimeout: Millis = seconds(60);

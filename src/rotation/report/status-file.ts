@@ -3,8 +3,8 @@ import { CoalescedTask } from "../../base/coalesced-task.ts";
 import { getErrorMessage } from "../../base/errors.ts";
 import { type Instant, type Millis, seconds } from "../../base/units.ts";
 import { withWriteSlot } from "../../system/files/write-slots.ts";
-import { nodeFileSystem, renameIntoPlace } from "../file/disk.ts";
 import type { LoadBalancerDeps } from "../host.ts";
+import { nodeFileSystem, renameIntoPlace } from "../state-dir/disk.ts";
 import type { LbStatus } from "./status.ts";
 
 /** Minimum interval between writes. Changes within it are coalesced. */

@@ -15,7 +15,7 @@ import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../../../src/base/errors.ts";
 import { ConfigStore } from "../../../../src/proxies/file/config-store.ts";
-import type { FileSystemOps } from "../../../../src/rotation/file/disk.ts";
+import type { FileSystemOps } from "../../../../src/rotation/state-dir/disk.ts";
 import {
   type DiskFaultOptions,
   FaultyDisk,

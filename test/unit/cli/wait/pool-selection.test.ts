@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
-import { createMemberListDigest } from "../../../src/cli/members/agreement.ts";
+import { createMemberListDigest } from "../../../../src/cli/members/agreement.ts";
 import {
   handleMemberListRequest,
   memberListQueryName,
-} from "../../../src/observe/view/view-query.ts";
-import { runAtTerminal, runCliCommand } from "../../support/cli/run-command.ts";
-import { createMember } from "../../support/members.ts";
-import { TestRpcServer } from "../../support/rpc/test-server.ts";
+} from "../../../../src/observe/view/view-query.ts";
+import { runAtTerminal, runCliCommand } from "../../../support/cli/run-command.ts";
+import { createMember } from "../../../support/members.ts";
+import { TestRpcServer } from "../../../support/rpc/test-server.ts";
 
 const hosts = ["lb1", "lb2"].map((name) => createMember(name, { tags: { balancer: "edge" } }));
 const unselected = { state: "out", verdict: "out" };

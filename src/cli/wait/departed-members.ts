@@ -1,12 +1,12 @@
-import { hasLeftUndrained, undrainedDescription } from "../base/cluster/departure.ts";
-import type { Member } from "../base/cluster/member.ts";
-import { compareStrings } from "../base/text/compare-strings.ts";
-import { pluralize } from "../base/text/format-text.ts";
-import { quotePositionalArgument } from "../doctor/finding.ts";
-import { hasFailedWhileDraining, interruptedDrainCause } from "../observe/interrupted-drain.ts";
-import type { MemberFilter } from "../rpc/api.ts";
-import type { RpcClient } from "../rpc/client.ts";
-import { fetchGossipMembers } from "./rpc-requests.ts";
+import { hasLeftUndrained, undrainedDescription } from "../../base/cluster/departure.ts";
+import type { Member } from "../../base/cluster/member.ts";
+import { compareStrings } from "../../base/text/compare-strings.ts";
+import { pluralize } from "../../base/text/format-text.ts";
+import { quotePositionalArgument } from "../../doctor/finding.ts";
+import { hasFailedWhileDraining, interruptedDrainCause } from "../../observe/interrupted-drain.ts";
+import type { MemberFilter } from "../../rpc/api.ts";
+import type { RpcClient } from "../../rpc/client.ts";
+import { fetchGossipMembers } from "../rpc-requests.ts";
 
 /** Members that have left stay listed for a day, so a pattern can match those of many deploys. */
 const maxListedMembers = 5;

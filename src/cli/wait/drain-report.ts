@@ -1,17 +1,17 @@
-import type { Member } from "../base/cluster/member.ts";
-import { compareStrings } from "../base/text/compare-strings.ts";
-import { pluralize } from "../base/text/format-text.ts";
-import { formatDuration } from "../base/time/duration.ts";
+import type { Member } from "../../base/cluster/member.ts";
+import { compareStrings } from "../../base/text/compare-strings.ts";
+import { pluralize } from "../../base/text/format-text.ts";
+import { formatDuration } from "../../base/time/duration.ts";
 import type {
   BalancerDrainAck,
   DrainTargetState,
   DrainWait,
-} from "../rotation/cluster/balancer-acks.ts";
-import { getTraitsByName } from "../rotation/model/balancer-traits.ts";
-import { formatVerdict } from "../rotation/model/verdict.ts";
-import type { DrainResponse } from "../rotation/report/status.ts";
-import type { Terminal } from "./command.ts";
-import { escapeControlCharacters } from "./output.ts";
+} from "../../rotation/cluster/balancer-acks.ts";
+import { getTraitsByName } from "../../rotation/model/balancer-traits.ts";
+import { formatVerdict } from "../../rotation/model/verdict.ts";
+import type { DrainResponse } from "../../rotation/report/status.ts";
+import type { Terminal } from "../command.ts";
+import { escapeControlCharacters } from "../output.ts";
 
 const pausedNote = "the balancer is paused";
 

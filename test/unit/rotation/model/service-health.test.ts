@@ -1,17 +1,14 @@
 import { describe, expect, test } from "vitest";
-import {
-  handleLbQuery,
-  parseStatusResponses,
-} from "../../../../../src/rotation/cluster/queries.ts";
-import { addHandlerPool } from "../../../../../src/rotation/config/handler-pool-config.ts";
-import { findCommonCause } from "../../../../../src/rotation/model/service-health.ts";
-import { ServiceTracker } from "../../../../../src/rotation/reconciler/reporting/service-tracker.ts";
+import { handleLbQuery, parseStatusResponses } from "../../../../src/rotation/cluster/queries.ts";
+import { addHandlerPool } from "../../../../src/rotation/config/handler-pool-config.ts";
+import { findCommonCause } from "../../../../src/rotation/model/service-health.ts";
+import { ServiceTracker } from "../../../../src/rotation/reconciler/reporting/service-tracker.ts";
 import {
   formatTrafficHeadline,
   listTrafficHeadlines,
-} from "../../../../../src/rotation/report/headlines.ts";
-import { sampleBalancer } from "../../../../support/lb/samples.ts";
-import { createSyncedBalancer, VirtualBalancer } from "../../../../support/lb/virtual-balancer.ts";
+} from "../../../../src/rotation/report/headlines.ts";
+import { sampleBalancer } from "../../../support/lb/samples.ts";
+import { createSyncedBalancer, VirtualBalancer } from "../../../support/lb/virtual-balancer.ts";
 
 const unready = "application is not passing its readiness checks";
 

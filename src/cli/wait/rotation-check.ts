@@ -1,22 +1,22 @@
-import { type Member, runsBalancer } from "../base/cluster/member.ts";
-import { type Millis, seconds } from "../base/units.ts";
-import type { BalancerAckTracker, BalancerDrainAck } from "../rotation/cluster/balancer-acks.ts";
+import { type Member, runsBalancer } from "../../base/cluster/member.ts";
+import { type Millis, seconds } from "../../base/units.ts";
+import type { BalancerAckTracker, BalancerDrainAck } from "../../rotation/cluster/balancer-acks.ts";
 import {
   formatConnectRequest,
   type LbStatusResponse,
   parseRefusedAddresses,
   parseStatusResponses,
-} from "../rotation/cluster/queries.ts";
-import type { RpcClient } from "../rpc/client.ts";
-import { collectQueryResponses } from "../rpc/query-members.ts";
-import { addressToBalancers, createBalancerCluster } from "./balancer-cluster.ts";
-import { describeAcknowledgement, formatBalancerName } from "./drain-report.ts";
+} from "../../rotation/cluster/queries.ts";
+import type { RpcClient } from "../../rpc/client.ts";
+import { collectQueryResponses } from "../../rpc/query-members.ts";
 import {
   agreesAboutMember,
   createMemberListDigest,
   queryMemberListDigests,
-} from "./members/agreement.ts";
-import { sendBuiltinQuery } from "./rpc-requests.ts";
+} from "../members/agreement.ts";
+import { sendBuiltinQuery } from "../rpc-requests.ts";
+import { addressToBalancers, createBalancerCluster } from "./balancer-cluster.ts";
+import { describeAcknowledgement, formatBalancerName } from "./drain-report.ts";
 
 /** An alive member that runs balancers. */
 export interface BalancerHostInfo extends Pick<Member, "name" | "tags"> {

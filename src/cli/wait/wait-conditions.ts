@@ -1,17 +1,17 @@
-import type { Member } from "../base/cluster/member.ts";
-import { withErrorPrefixAsync } from "../base/errors.ts";
-import { sortEntriesByKey } from "../base/text/compare-strings.ts";
-import { formatTruncatedList, pluralize } from "../base/text/format-text.ts";
-import { type Millis, seconds } from "../base/units.ts";
-import type { LocalAgentInfo } from "../observe/member-info.ts";
-import type { MemberListDigestResponse } from "../observe/view/view-query.ts";
-import type { MemberFilter } from "../rpc/api.ts";
-import type { RpcClient } from "../rpc/client.ts";
+import type { Member } from "../../base/cluster/member.ts";
+import { withErrorPrefixAsync } from "../../base/errors.ts";
+import { sortEntriesByKey } from "../../base/text/compare-strings.ts";
+import { formatTruncatedList, pluralize } from "../../base/text/format-text.ts";
+import { type Millis, seconds } from "../../base/units.ts";
+import type { LocalAgentInfo } from "../../observe/member-info.ts";
+import type { MemberListDigestResponse } from "../../observe/view/view-query.ts";
+import type { MemberFilter } from "../../rpc/api.ts";
+import type { RpcClient } from "../../rpc/client.ts";
+import { createMemberListDigest, queryMemberListDigests } from "../members/agreement.ts";
+import { diffMemberLists } from "../members/changes.ts";
+import { escapeControlCharacters, escapeControlsAndWhitespace } from "../output.ts";
+import { fetchGossipMembers, type fetchMembers, getAliveMemberNames } from "../rpc-requests.ts";
 import { describeDepartedMembers } from "./departed-members.ts";
-import { createMemberListDigest, queryMemberListDigests } from "./members/agreement.ts";
-import { diffMemberLists } from "./members/changes.ts";
-import { escapeControlCharacters, escapeControlsAndWhitespace } from "./output.ts";
-import { fetchGossipMembers, type fetchMembers, getAliveMemberNames } from "./rpc-requests.ts";
 
 /**
  * A condition for `gossipd wait`. Each call evaluates it once, and rejects with `OperatorError` if

@@ -3,22 +3,22 @@ import {
   isDrainingOrInMaintenance,
   type Member,
   runsBalancer,
-} from "../base/cluster/member.ts";
-import { formatTruncatedList, pluralize } from "../base/text/format-text.ts";
-import { selectBalancers } from "../rotation/cluster/balancer-acks.ts";
+} from "../../base/cluster/member.ts";
+import { formatTruncatedList, pluralize } from "../../base/text/format-text.ts";
+import { selectBalancers } from "../../rotation/cluster/balancer-acks.ts";
 import {
   type LbStatusResponse,
   mayBeTruncated,
   parseDrainResponses,
   parseStatusResponses,
-} from "../rotation/cluster/queries.ts";
-import { formatVerdict, needsAttention } from "../rotation/model/verdict.ts";
-import type { MemberFilter } from "../rpc/api.ts";
-import type { RpcClient } from "../rpc/client.ts";
+} from "../../rotation/cluster/queries.ts";
+import { formatVerdict, needsAttention } from "../../rotation/model/verdict.ts";
+import type { MemberFilter } from "../../rpc/api.ts";
+import type { RpcClient } from "../../rpc/client.ts";
+import { queryMemberListDigests } from "../members/agreement.ts";
+import { escapeControlCharacters } from "../output.ts";
+import { fetchGossipMembers, getAliveMemberNames, sendBuiltinQuery } from "../rpc-requests.ts";
 import { addressToBalancers, queryVerdicts } from "./balancer-cluster.ts";
-import { queryMemberListDigests } from "./members/agreement.ts";
-import { escapeControlCharacters } from "./output.ts";
-import { fetchGossipMembers, getAliveMemberNames, sendBuiltinQuery } from "./rpc-requests.ts";
 import { findDisagreement, summarizeNames, type WaitConditionState } from "./wait-conditions.ts";
 
 /** Maximum number of members that are checked for being in no pool. Each check takes a query. */

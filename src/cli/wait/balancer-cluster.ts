@@ -1,10 +1,10 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { balancerTagName, type Member } from "../base/cluster/member.ts";
-import type { Bytes } from "../base/units.ts";
-import type { BalancerDrainAckDeps } from "../rotation/cluster/balancer-acks.ts";
-import type { RpcClient } from "../rpc/client.ts";
-import { type QueryRequest, queryMembers } from "../rpc/query-members.ts";
-import { sendBuiltinQuery } from "./rpc-requests.ts";
+import { balancerTagName, type Member } from "../../base/cluster/member.ts";
+import type { Bytes } from "../../base/units.ts";
+import type { BalancerDrainAckDeps } from "../../rotation/cluster/balancer-acks.ts";
+import type { RpcClient } from "../../rpc/client.ts";
+import { type QueryRequest, queryMembers } from "../../rpc/query-members.ts";
+import { sendBuiltinQuery } from "../rpc-requests.ts";
 
 /** Adapts an RPC client to the interface used to wait for balancer acknowledgements. */
 export function createBalancerCluster(agent: RpcClient): BalancerDrainAckDeps {

@@ -4,7 +4,7 @@ import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from "n
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import type { OperatorError } from "../../../../src/base/errors.ts";
-import { StateDir } from "../../../../src/rotation/file/state-dir.ts";
+import { StateDir } from "../../../../src/rotation/state-dir/state-dir.ts";
 import { RecordedLog } from "../../../support/recorded-log.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
 

@@ -1,14 +1,14 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Member } from "../base/cluster/member.ts";
-import { compareStrings } from "../base/text/compare-strings.ts";
-import { pluralize } from "../base/text/format-text.ts";
-import type { Millis } from "../base/units.ts";
-import { BalancerAckTracker } from "../rotation/cluster/balancer-acks.ts";
-import type { MemberFilter } from "../rpc/api.ts";
-import type { RpcClient } from "../rpc/client.ts";
+import type { Member } from "../../base/cluster/member.ts";
+import { compareStrings } from "../../base/text/compare-strings.ts";
+import { pluralize } from "../../base/text/format-text.ts";
+import type { Millis } from "../../base/units.ts";
+import { BalancerAckTracker } from "../../rotation/cluster/balancer-acks.ts";
+import type { MemberFilter } from "../../rpc/api.ts";
+import type { RpcClient } from "../../rpc/client.ts";
+import { fetchGossipMembers } from "../rpc-requests.ts";
 import { describeDepartedMembers } from "./departed-members.ts";
 import { checkRotation, inspectBalancerHosts, type RotationState } from "./rotation-check.ts";
-import { fetchGossipMembers } from "./rpc-requests.ts";
 import { judgeMemberCount, type WaitCondition } from "./wait-conditions.ts";
 
 /** A matching member, and what has been learnt about it so far. */

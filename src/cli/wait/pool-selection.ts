@@ -1,13 +1,13 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Member } from "../base/cluster/member.ts";
-import { getResponseCapacityBytes } from "../base/cluster/response-size.ts";
-import { type Bytes, type Millis, seconds } from "../base/units.ts";
-import type { BalancerDrainAck } from "../rotation/cluster/balancer-acks.ts";
-import { drainResponseSchema } from "../rotation/report/status.ts";
-import type { RpcClient } from "../rpc/client.ts";
+import type { Member } from "../../base/cluster/member.ts";
+import { getResponseCapacityBytes } from "../../base/cluster/response-size.ts";
+import { type Bytes, type Millis, seconds } from "../../base/units.ts";
+import type { BalancerDrainAck } from "../../rotation/cluster/balancer-acks.ts";
+import { drainResponseSchema } from "../../rotation/report/status.ts";
+import type { RpcClient } from "../../rpc/client.ts";
+import { agreesAboutMember } from "../members/agreement.ts";
 import { queryVerdicts } from "./balancer-cluster.ts";
 import { isUnselected } from "./drain-report.ts";
-import { agreesAboutMember } from "./members/agreement.ts";
 
 /** How long to wait for a member's latest tags to reach a balancer, and how often to check. */
 const gossipTimeout: Millis = seconds(2);
