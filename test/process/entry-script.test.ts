@@ -20,17 +20,21 @@ echo ${name} exited >>log
 exit "$(cat ${name}.exit)"
 `;
 
+function spawnScript(shell: readonly string[], cwd: string, env = {}) {
+  return spawn(shell[0], [...shell.slice(1), script, "./app"], {
+    cwd,
+    env: { ...env, PATH: `${cwd}:${process.env.PATH}` },
+    stdio: "ignore",
+  });
+}
+
 async function startScript(shell: readonly string[], env = {}) {
   const cwd = createTempDir();
   onTestFinished(() => removeTempDir(cwd));
   writeFileSync(join(cwd, "gossipd"), createStub("agent"), { mode: 0o755 });
   writeFileSync(join(cwd, "app"), createStub("app"), { mode: 0o755 });
   writeFileSync(join(cwd, "log"), "");
-  const child = spawn(shell[0], [...shell.slice(1), script, "./app"], {
-    cwd,
-    env: { ...env, PATH: `${cwd}:${process.env.PATH}` },
-    stdio: "ignore",
-  });
+  const child = spawnScript(shell, cwd, env);
   const status = once(child, "exit").then(([code]) => code);
   const readLog = () => readFileSync(join(cwd, "log"), "utf8").trimEnd().split("\n");
   await expect.poll(() => readLog().sort()).toEqual(["agent started", "app started"]);
@@ -66,6 +70,30 @@ describe.for([["dash"], ["busybox", "sh"]])("in %s", (shell) => {
     await waitForLog("app exited", "agent TERM");
     exit("agent", 0);
     expect(await status).toBe(3);
+  });
+
+  test("the agent gets only one SIGTERM, because a second would abort its drain", async () => {
+    const { child, exit, status, waitForLog } = await startScript(shell);
+    child.kill("SIGTERM");
+    await waitForLog("agent TERM");
+    child.kill("SIGTERM");
+    exit("app", 3);
+    await waitForLog("agent TERM", "app exited");
+    exit("agent", 0);
+    expect(await status).toBe(3);
+    await waitForLog("agent TERM", "app exited", "agent exited");
+  });
+
+  test("a command that does not exist ends the script with 127, however far the agent has come", async () => {
+    const cwd = createTempDir();
+    onTestFinished(() => removeTempDir(cwd));
+    const agent = "#!/bin/sh\nwhile [ -e gossipd ]; do sleep 0.02; done\n";
+    writeFileSync(join(cwd, "gossipd"), agent, { mode: 0o755 });
+    // The stop races with the agent's start, so one run would cover only one order.
+    for (let run = 0; run < 50; run++) {
+      const [code] = await once(spawnScript(shell, cwd), "exit");
+      expect(code).toBe(127);
+    }
   });
 
   test.for([

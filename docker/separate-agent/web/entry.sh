@@ -14,16 +14,17 @@ wait_for() {
   return "$result"
 }
 
-trap 'exit 143' TERM INT
+# Each shell starts its children before it sets a trap. They would inherit it for a moment, and could lose a signal.
 "$@" &
 app=$!
 
 # A shell cannot wait for the first of two processes, so this subshell waits for the agent.
 (
   stopping=
-  trap 'signalled=yes stopping=yes; kill "$agent" 2>/dev/null' TERM
   gossipd agent &
   agent=$!
+  # A second signal would make the agent exit without finishing its drain and its leave.
+  trap 'signalled=yes; [ -n "$stopping" ] || kill "$agent" 2>/dev/null; stopping=yes' TERM
   wait_for "$agent"
   status=$?
   kill -s "${APP_STOP_SIGNAL:-TERM}" "$app" 2>/dev/null
@@ -35,4 +36,10 @@ trap 'signalled=yes; kill "$watcher" 2>/dev/null' TERM INT
 wait_for "$app"
 status=$?
 kill "$watcher" 2>/dev/null
-wait_for "$watcher" && exit "$status"
+wait_for "$watcher" 2>/dev/null
+agent_status=$?
+case $agent_status in
+  # An application that fails at once can end the subshell before that has its trap, which gives 143.
+  0 | 143) exit "$status" ;;
+  *) exit "$agent_status" ;;
+esac
