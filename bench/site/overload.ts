@@ -63,10 +63,13 @@ const overload = (fault: Fault) => ({
   strike: ({ servers }: Site) => Promise.all(servers.map((server) => server.setFault(fault))),
 });
 
-/** These incidents outlast the five minutes for which a pool disputes a failure. */
+/**
+ * These incidents outlast the five minutes for which a pool disputes a failure. The load needs three
+ * servers, so it shows whether the pool shrinks.
+ */
 const agentOutage = {
-  rate: poolSize,
-  clients: poolSize,
+  rate: 6 * poolSize,
+  clients: 6 * poolSize,
   duration: minutes(6),
   hasSeparateAgents: true,
 } as const;
@@ -84,7 +87,7 @@ const incidents: readonly Incident[] = [
   {
     title: "Dead agents",
     ...agentOutage,
-    strike: ({ agents }) => Promise.all(agents.map((agent) => agent.kill())),
+    strike: ({ agents }) => killOneByOne(agents),
   },
   {
     title: "Blocked gossip port",
@@ -155,6 +158,14 @@ async function playIncident(
   } finally {
     await balancer?.end();
     await recipe.stop();
+  }
+}
+
+/** Agents rarely die at the same instant, and a pool treats that as a mass failure. */
+async function killOneByOne(agents: readonly AgentProcess[]): Promise<void> {
+  for (const agent of agents) {
+    await agent.kill();
+    await pause(2_000);
   }
 }
 
