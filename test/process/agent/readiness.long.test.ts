@@ -5,6 +5,7 @@ import { createServer } from "node:http";
 import { join } from "node:path";
 import { agentTest, waitForOutput } from "../../support/agent/agent-fixture.ts";
 import { runCli } from "../../support/agent/agents.ts";
+import { AgentProcess, agentCommands } from "../../support/harness/agent-process.ts";
 import { freshIp } from "../../support/harness/loopback.ts";
 
 const test = agentTest.concurrent;
@@ -103,6 +104,21 @@ test("pauses the check in maintenance, and is not ready afterwards until it has 
   expect((await web.cli(["ready", "-no-wait"])).stdout).toContain("not passing its readiness");
   control.status = 200;
   await expect.poll(() => getState(web)).toBe("ready");
+});
+
+test("exits with 0 on SIGTERM during its first check", async ({ expect, onTestFinished }) => {
+  const ip = freshIp();
+  const server = createServer(() => {});
+  await once(server.listen(8080, ip), "listening");
+  const args = [`-check-http=${ip}:8080/`, "-check-timeout=1m"];
+  const agent = new AgentProcess([...agentCommands.gossipd, "agent"], { name: "web", ip, args });
+  onTestFinished(async () => {
+    server.close().closeAllConnections();
+    await agent.kill();
+  });
+  await once(server, "request");
+  agent.signal("SIGTERM");
+  expect(await agent.exited).toBe(0);
 });
 
 test("without a check, has no state, and says that it has not examined an application", async ({
