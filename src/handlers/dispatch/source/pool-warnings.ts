@@ -28,7 +28,7 @@ export class PoolWarnings {
     this.#hasReportedEventHandlers = true;
     log.warn(
       { member: missed.name },
-      "event handlers get no events for members that -handler-pool does not select; if a script maintains this member's service too, add its tag value to the selector, as in 'TAG in (A|B)', and filter by that tag in the script",
+      "event handlers without background: get no events for members that -handler-pool does not select; if a script maintains this member's service too, add its tag value to the selector, as in 'TAG in (A|B)', and filter by that tag in the script",
     );
   }
 

@@ -304,7 +304,9 @@ describe("member handlers", () => {
     const site = await createPool(addAndRemove);
     for (const name of ["self", "db1", "db2"])
       site.pool.onMemberEvent([createMember(name, { tags: { role: "db" } })]);
-    expect(site.log.lines).toEqual([expect.stringMatching(/^WARN event handlers get no.*"db1"/)]);
+    expect(site.log.lines).toEqual([
+      expect.stringMatching(/^WARN event handlers .* get no.*"db1"/),
+    ]);
     // An example with real values may be the selector that the agent already has.
     expect(site.log.lines[0]).toContain("add its tag value to the selector, as in 'TAG in (A|B)'");
   });
