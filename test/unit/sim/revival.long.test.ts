@@ -5,6 +5,9 @@ import { serfLikeOptions } from "../../support/cluster/serf-like.ts";
 
 const seeds = [1, 2, 3, 4, 5];
 
+/** The join of such a member is not coalesced, so even a brief revival causes an event. */
+const ready: SimNodeConfig = { tags: new Map([["state", "ready"]]) };
+
 /** Pauses `idle`, and then freezes the host of `web` for `downtime`. Records later joins of `web`. */
 function failDuringPause(seed: number, downtime: Millis, peerConfig: SimNodeConfig = {}) {
   const world = new ClusterSimulator({ seed, config: { isolation: true } });
@@ -16,7 +19,8 @@ function failDuringPause(seed: number, downtime: Millis, peerConfig: SimNodeConf
   ];
   world.start(lb, { config: peerConfig });
   world.start(other, { config: peerConfig }).join([lb]);
-  for (const node of [idle, web]) world.start(node).join([lb]);
+  world.start(idle).join([lb]);
+  world.start(web, { config: ready }).join([lb]);
   world.run(seconds(10));
   world.pause(idle);
   world.run(seconds(30));
@@ -59,7 +63,7 @@ test("a resumed member does not revive a dead one on peers that do not verify re
 test.for([60, 400])("a member that restarts after %i s rejoins within 100 ms", (downtime) => {
   for (const seed of seeds) {
     const { joinedAt, lb, web, world } = failDuringPause(seed, seconds(downtime));
-    world.start(web, { elsewhere: seed % 2 === 0 }).join([lb]);
+    world.start(web, { config: ready, elsewhere: seed % 2 === 0 }).join([lb]);
     world.run(100);
     expect(joinedAt.toSorted(), `seed ${seed}`).toEqual(["lb", "other"]);
   }
