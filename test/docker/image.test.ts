@@ -286,7 +286,9 @@ test("advertises an address on the seed's network and detects blocked UDP when t
   );
   expect(await web.members()).toEqual(both);
   expect(await lb.exec("serf", "members")).toMatch(new RegExp(`web +${webIp}:7946 +alive`));
-  expect((await web.tryExec("gossipd", "health")).output).toBe("web is healthy: 2 members alive");
+  expect((await web.tryExec("gossipd", "health")).output).toBe(
+    "web is healthy: 2 members alive; it has no readiness check for an application",
+  );
   await web.configureNetwork(`iptables -A INPUT -s ${lbIp} -p udp -j DROP`);
   const warning = "no UDP packets are arriving from a member";
   await timeUntil("the agent logs a warning", async () => (await web.logs()).includes(warning));
