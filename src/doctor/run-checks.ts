@@ -1,4 +1,5 @@
 import { formatHostPort } from "../base/cluster/address.ts";
+import { runsBalancer } from "../base/cluster/member.ts";
 import { groupBy } from "../base/collections.ts";
 import { asOperatorErrorOrRethrow, OperatorError } from "../base/errors.ts";
 import { resolvesWithin } from "../system/timers.ts";
@@ -102,13 +103,14 @@ function* createCheckTasks(
   // validators.
   const commandEnv = { path: setup?.environment.PATH ?? ownPath, cwd: setup?.folder ?? cwd };
   const handlers = resolveHandlers(agentConfig, connection);
+  const member = members?.find(({ name }) => name === self);
   if (application !== undefined && setup !== undefined) {
-    const member = members?.find(({ name }) => name === self);
     const path = setup.environment.PATH ?? systemSearchPath;
     const status = dropForeignPid(application, setup);
     yield ["application", status.then((state) => checkApplication(state, path, member))];
   } else if (readiness !== undefined) yield ["application", checkSeparateReadiness(readiness)];
-  else if (setup !== undefined) yield ["application", reportMissingChecks()];
+  else if (setup !== undefined)
+    yield ["application", reportMissingChecks(member !== undefined && runsBalancer(member.tags))];
   for (const command of services) {
     yield [
       `service ${command}`,

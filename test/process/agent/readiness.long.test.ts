@@ -131,6 +131,14 @@ test("without a check, has no state, and says that it has not examined an applic
   expect((await web.cli(["doctor"])).stdout).toContain("not examined");
 });
 
+test("doctor does not advise a balancer to add a check", async ({ expect, start }) => {
+  const lb = await start(poolFlags, { name: "lb" });
+  await expect.poll(async () => (await lb.members())[0].tags.balancer).toBeDefined();
+  const { stdout } = await lb.cli(["doctor", "-verbose"]);
+  expect(stdout).toContain("application: not examined");
+  expect(stdout).not.toContain("-check-http");
+});
+
 test.for([{ ownTags: [] }, { ownTags: ["-tag=state=ready"] }])(
   "wait -serving does not count an unchecked server with $ownTags that refuses, and the pool keeps it",
   async ({ ownTags }, { expect, onTestFinished, start }) => {
