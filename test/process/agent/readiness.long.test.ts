@@ -1,6 +1,6 @@
 // The readiness checks of `gossipd agent`, whose application is a server in the test's own process.
 import { once } from "node:events";
-import { readFileSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { join } from "node:path";
 import { agentTest, waitForOutput } from "../../support/agent/agent-fixture.ts";
@@ -31,13 +31,11 @@ async function getState(agent, name = "web") {
 }
 
 test("joins as ready although the check must pass five times, and leaves as draining", async ({
-  directory,
   expect,
   onTestFinished,
   start,
 }) => {
-  const handler = "member-join,member-update,member-leave=echo $SERF_EVENT $(cut -f 1,4) >>events";
-  const peer = await start([`-event-handler=${handler}`], { name: "peer", cwd: directory });
+  const peer = await start([], { name: "peer" });
   const { check, options } = await startApplication(onTestFinished);
   const web = await start([...check, "-check-rise=5", `-join=${peer.ip}`], options);
   await waitForOutput(peer, "EventMemberJoin: web");
@@ -45,9 +43,8 @@ test("joins as ready although the check must pass five times, and leaves as drai
   expect(peer.output).not.toContain("EventMemberUpdate: web");
 
   await web.cli(["leave"]);
-  await expect
-    .poll(() => readFileSync(join(directory, "events"), "utf8"))
-    .toContain("member-leave web state=draining");
+  await expect.poll(() => peer.statuses()).toMatchObject({ web: "left" });
+  expect(await getState(peer)).toBe("draining");
   expect((await peer.cli(["why", "web"])).stdout).not.toContain("without draining");
 });
 
