@@ -39,7 +39,7 @@ kill "$watcher" 2>/dev/null
 wait_for "$watcher" 2>/dev/null
 agent_status=$?
 case $agent_status in
-  # An application that fails at once can end the subshell before that has its trap, which gives 143.
+  # If the application fails immediately, SIGTERM can reach the subshell before it has set its trap. It then exits with 143.
   0 | 143) exit "$status" ;;
   *) exit "$agent_status" ;;
 esac

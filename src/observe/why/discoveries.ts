@@ -12,13 +12,13 @@ export function omitDiscoveries(
 ): readonly MemberReport[] {
   return reports.map((report) => {
     const isDiscovery = (entry: MergedHistoryEntry): boolean =>
-      isFirstSight(entry, node) &&
+      isFirstObservation(entry, node) &&
       reports.some((witness) => hasKnownThroughout(witness, node, report.historyStart, entry.at));
     return { ...report, events: report.events.filter((entry) => !isDiscovery(entry)) };
   });
 }
 
-function isFirstSight({ deed: event }: MergedHistoryEntry, node: string): boolean {
+function isFirstObservation({ deed: event }: MergedHistoryEntry, node: string): boolean {
   return event.kind === "appeared" && event.node === node && event.before === undefined;
 }
 
@@ -35,6 +35,7 @@ function hasKnownThroughout(
   const isKnown = witness.from === node || events.length > 0 || witness.roundTrips.length > 0;
   const contradicts = (entry: MergedHistoryEntry): boolean =>
     entry.until >= from &&
-    (isFirstSight(entry, node) || (isJoinEvent(entry) && entry.at <= to + joinPropagationTime));
+    (isFirstObservation(entry, node) ||
+      (isJoinEvent(entry) && entry.at <= to + joinPropagationTime));
   return isKnown && !events.some(contradicts);
 }

@@ -21,7 +21,7 @@ interface QueuedMessage {
 
 /**
  * One handler's deliveries of the messages that have the same takers. These pass through the handlers
- * in the same way, so the first that is queued stands for all behind it, however many there are.
+ * in the same way, so the scheduler needs to examine only the first queued delivery.
  */
 interface Lane {
   /** The handlers at the time of arrival. A reload can pass the deliveries on to their successors. */
