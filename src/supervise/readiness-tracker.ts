@@ -7,8 +7,11 @@ import type { CheckFailure } from "./run-checks.ts";
 export interface ReadinessTrackerDeps {
   readonly log: StructuredLogger;
   now(): Instant;
-  /** Called when the application's readiness changes. It is initially unready. */
-  onReadinessChange(readiness: AppReadiness): void;
+  /**
+   * Called when the application's readiness changes. It is initially unready. `hasBeenReady` covers all
+   * of the application's processes, so that a restart does not make it cold.
+   */
+  onReadinessChange(readiness: AppReadiness, hasBeenReady: boolean): void;
 }
 
 /** An application that has not become ready in this time probably has the wrong check. */
@@ -19,6 +22,7 @@ export class ReadinessTracker {
   readonly #deps: ReadinessTrackerDeps;
   readonly #neverReadyRemedy: string;
   #readiness: AppReadiness = "unready";
+  #hasBeenReady = false;
   /** The latest check failure. It is kept so that the same failure is logged only once. */
   #lastFailure: CheckFailure;
   #startedAt: Instant | undefined;
@@ -97,7 +101,8 @@ export class ReadinessTracker {
   #setReadiness(readiness: AppReadiness): void {
     if (readiness === this.#readiness) return;
     this.#readiness = readiness;
-    this.#deps.onReadinessChange(readiness);
+    this.#hasBeenReady ||= readiness === "ready";
+    this.#deps.onReadinessChange(readiness, this.#hasBeenReady);
   }
 }
 

@@ -14,7 +14,6 @@ export function toReadinessConfig(settings: Settings): ReadinessConfig {
   };
 }
 
-/** `hasBeenReady` covers all of the application's processes, so that a restart does not make it cold. */
 export function toReadinessTags(
   readiness: AppReadiness,
   hasBeenReady: boolean,

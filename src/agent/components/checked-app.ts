@@ -36,13 +36,11 @@ export class CheckedApp {
     this.#checks = parseReadinessChecks(settings);
     this.#config = toReadinessConfig(settings);
     this.#environment = environment;
-    let hasBeenReady = false;
     this.#readiness = new ReadinessTracker(
       {
         log,
         now: monotonicNow,
-        onReadinessChange: (readiness) => {
-          hasBeenReady ||= readiness === "ready";
+        onReadinessChange: (readiness, hasBeenReady) => {
           this.#tags = toReadinessTags(readiness, hasBeenReady);
           this.#host?.setReadinessTags(this.#tags);
         },
