@@ -119,7 +119,7 @@ export class BalancerReporter {
       result.kind === "confirmed" && this.#ctx.state.getApplied(this.#ctx.desired) === version;
     // An earlier failure that is still being retried is not the result of runs that have succeeded.
     const hasSucceeded = run.handlerRuns.length > 0 && run.handlerRuns.every(({ isOk }) => isOk);
-    const reported = hasSucceeded && !isNew ? { ...this.#last, error: null } : this.#last;
+    const reported = hasSucceeded ? { ...this.#last, error: null } : this.#last;
     host.onReconciled?.(this.#createAppliedEvent(reported, run, isApplied ? version : undefined));
   }
 
