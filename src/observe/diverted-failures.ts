@@ -41,7 +41,7 @@ export function listDivertedFailures(scripts: readonly FilteredScript[]): Divert
 /** Omits the scripts' arguments, which may be secrets. */
 export function describeDivertedFailure({ instead, script }: DivertedFailure): string {
   const quote = (command: string): string => quoteValue(hideArguments(command));
-  return `the handler ${quote(script)} does not run when a server fails, because ${quote(instead)} takes member-failed instead`;
+  return `the handler ${quote(script)} does not run when a server fails, because another handler, ${quote(instead)}, takes member-failed`;
 }
 
 /** A `background:` filter takes none of the pool's events. */
