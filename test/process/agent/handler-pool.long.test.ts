@@ -217,7 +217,8 @@ test("notes at start-up, in config check and in doctor that a leave script gets 
     "-event-handler=member-failed=true",
   ];
   const lb = await start(flags);
-  const note = /"cat" does not run when a server fails, because another handler, "true".*"background:"/s;
+  const note =
+    /"cat" does not run when a server fails, because another handler, "true".*"background:"/s;
   const result = { code: 0, stdout: expect.stringMatching(note) };
   expect(await run(lb, "doctor")).toMatchObject(result);
   const check = await runCli("gossipd", ["config", "check", "-bind=127.0.0.1", ...flags]);
