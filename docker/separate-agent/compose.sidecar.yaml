@@ -3,12 +3,14 @@ services:
   # This container owns the address. If the application did, its restart would leave the agent without a network.
   net:
     image: gossipd
-    entrypoint: [sleep, infinity]
+    # "docker compose restart" stops this container first, so it drains the server before the address disappears.
+    entrypoint: [sh, -c, "trap 'gossipd drain; exit 0' TERM; sleep infinity & wait"]
     init: true
     healthcheck: { disable: true }
     networks:
       # The balancer's seeds include this name.
       default: { aliases: [web] }
+    stop_grace_period: 20s
     restart: always
 
   app:

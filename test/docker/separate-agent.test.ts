@@ -144,6 +144,22 @@ describe("a separate agent", { timeout: buildTimeout }, () => {
     await waitForResponse(await getTarget(project), "localhost", "v1");
   });
 
+  test("a restart of a sidecar's whole project loses no request", async () => {
+    const project = await startBalancer();
+    const other = await startWithSidecar(project, "v1");
+    const { name, server } = await startWithSidecar(project, "v2");
+    await waitUntilServing(project, other.name);
+    await waitUntilServing(project, name);
+    const target = await getTarget(project);
+    const traffic = startTraffic(target);
+    await waitForResponse(target, "localhost", "v2");
+
+    await server.compose("restart");
+    await waitUntilServing(project, name);
+    await waitForResponse(target, "localhost", "v2");
+    await expectNoLoss(traffic);
+  });
+
   test("HAProxy loses no request while the balancer's agent restarts", async () => {
     const project = await startBalancer();
     const { name } = await startReplica(project, "v1");
