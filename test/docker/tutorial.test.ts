@@ -89,6 +89,30 @@ test("after docker compose down, the balancer does not start with the servers th
   await timeUntil("the new servers serve", async () => (await waitForResponse()).ok);
 });
 
+test("the tutorial's docker run commands start a balancer that serves from the web server", async () => {
+  const project = createProject();
+  // The engine may be the developer's own, so every name gets the project's prefix, and no port is published.
+  const network = `${project.name}-site`;
+  const balancer = `${project.name}-balancer1`;
+  const web = `${project.name}-web`;
+  const commands = readShellBlock("docs/tutorial.md", "docker network create")
+    .replaceAll(/(?<=create |--network )site/g, network)
+    .replace("--name balancer", `--name ${balancer} --network-alias balancer`)
+    .replace("-p 8000:8000", "")
+    .replace("-v balancer:", `-v ${balancer}:`)
+    .replace("site-balancer", balancerImage)
+    .replace(" site-web", ` --name ${web} ${webImage}`);
+  onTestFinished(async () => {
+    await docker("rm", "-f", balancer, web);
+    await docker("volume", "rm", "-f", balancer);
+    await docker("network", "rm", "-f", network);
+  });
+
+  await project.runCommands(commands);
+  await docker("exec", balancer, "gossipd", "wait", "-tag", "role=web", "-serving");
+  expect((await fetch(`http://${await project.address(balancer)}:8000/`)).status).toBe(200);
+});
+
 test("a second balancer that is started as in the tutorial serves its first request", async () => {
   const project = createProject("docker-compose.replicas.yml");
   await project.up();
