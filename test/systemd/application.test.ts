@@ -12,8 +12,11 @@ const notify = (message) => execFile("systemd-notify", [message], () => {});
 require("node:http").createServer((_, response) => response.end()).listen(8080, () => notify("READY=1"));
 if (Number(WATCHDOG_PID) === process.pid) setInterval(() => existsSync("/run/hang") || notify("WATCHDOG=1"), 500);`;
 
-async function installApplication(machine: Machine, settings: string): Promise<void> {
-  await machine.write("/opt/app/server", application);
+const healthOnlyApplication = `#!/usr/lib/gossipd/node
+require("node:http").createServer(({ url }, response) => response.writeHead(url === "/health" ? 200 : 500).end()).listen(8080);`;
+
+async function installApplication(machine: Machine, settings: string, source = application) {
+  await machine.write("/opt/app/server", source);
   await machine.write(
     "/etc/systemd/system/app.service",
     `[Service]\nExecStart=/opt/app/server\n${settings}`,
@@ -41,6 +44,16 @@ test("one unit: keeps Type=notify and the watchdog working, and leaves at shutdo
   await cluster.waitForMachine("alive", "ready");
   await machine.try("systemctl poweroff");
   await cluster.waitForMachine("left");
+});
+
+test("one unit: a check in app.env replaces that of the drop-in", async () => {
+  const cluster = await Cluster.create();
+  const { machine } = cluster;
+  await installApplication(machine, "", healthOnlyApplication);
+  await machine.write("/etc/gossipd/app.env", "GOSSIPD_CHECK_HTTP=8080/health");
+  await machine.follow("systemd", "An existing unit");
+  await cluster.waitForMachine("alive", "ready");
+  expect((await machine.try("gossipd health")).code).toBe(0);
 });
 
 test.for([
