@@ -24,7 +24,7 @@ function spawnScript(shell: readonly string[], cwd: string, env = {}) {
   return spawn(shell[0], [...shell.slice(1), script, "./app"], {
     cwd,
     env: { ...env, PATH: `${cwd}:${process.env.PATH}` },
-    stdio: "ignore",
+    stdio: ["ignore", "ignore", "pipe"],
   });
 }
 
@@ -34,10 +34,16 @@ async function startScript(shell: readonly string[], env = {}) {
   writeFileSync(join(cwd, "gossipd"), createStub("agent"), { mode: 0o755 });
   writeFileSync(join(cwd, "app"), createStub("app"), { mode: 0o755 });
   writeFileSync(join(cwd, "log"), "");
-  const child = spawnScript(shell, cwd, env);
+  const child = spawnScript([...shell, "-x"], cwd, env);
+  let trace = "";
+  child.stderr.on("data", (chunk) => {
+    trace += chunk;
+  });
   const status = once(child, "exit").then(([code]) => code);
   const readLog = () => readFileSync(join(cwd, "log"), "utf8").trimEnd().split("\n");
   await expect.poll(() => readLog().sort()).toEqual(["agent started", "app started"]);
+  // The children can start before the two shells have set their traps, which each does before it waits.
+  await expect.poll(() => trace.match(/wait_for/g)).toHaveLength(2);
   return {
     child,
     status,
