@@ -20,6 +20,7 @@ test("stays responsive during 5,000 events with a blocked handler and delivers t
   ].join("; ");
   const a = await start(["-profile=local", "-tag=n=0", `-event-handler=*=${script}`]);
   await eventually("the handler runs", () => existsSync(join(directory, "begun")));
+  const countJoinEvents = () => a.output.split("event: member-join").length - 1;
   const client = await RpcClient.connect({ host: a.ip, port: 7373, authKey: "" });
   let streamed = 0;
   await client.stream("user", () => {
@@ -27,6 +28,8 @@ test("stays responsive during 5,000 events with a blocked handler and delivers t
   });
 
   const b = await start(["-profile=local", `-join=${a.gossip}`], { name: "b" });
+  // Joins are coalesced, so this one could otherwise become one event with that of c.
+  await eventually("the join of b is queued", () => countJoinEvents() === 2);
   await client.setTags(new Map([["n", "1"]]), []);
   await eventually("the events are queued", () =>
     a.output.includes("Received event: member-update"),
@@ -45,10 +48,7 @@ test("stays responsive during 5,000 events with a blocked handler and delivers t
     "all members have joined",
     async () => Object.keys(await b.statuses()).join() === "a,b,c",
   );
-  await eventually(
-    "the handler has received the join of c",
-    () => a.output.split("event: member-join").length > 3,
-  );
+  await eventually("the join of c is queued", () => countJoinEvents() === 3);
   await eventually("the event stream continues", () => streamed >= 500, { last: () => streamed });
   expect(readDelivered()).toBe("");
 
