@@ -12,13 +12,15 @@ describe("a deploy", () => {
     ["pre_start", "one host", {}, '"Migrations"'],
     ["pre_stop", "one host", {}, "when it gets the stop signal"],
     ["post_start", "several hosts", severalHosts, "in the container's command"],
-  ] as const)("refuses a %s hook on %s", async ([hook, , variables, alternative], { skip }) => {
+  ] as const)("refuses a %s hook on %s", async ([hook, , variables, alternative]) => {
     const site = await copySite(`services: {web: {${hook}: [{command: [date]}]}}`);
-    skip(!(await isValid(site)), `this Compose has no ${hook}`);
     const { output, status } = await site.deploy(variables);
     expect(status, output).toBe(1);
-    expect(output).toContain(`would skip the ${hook} hook of web`);
-    expect(output).toContain(alternative);
+    // A Compose that is older than the hook rejects the file itself.
+    const reasons = (await isValid(site))
+      ? [`would skip the ${hook} hook of web`, alternative]
+      : [hook, "not allowed"];
+    for (const reason of reasons) expect(output).toContain(reason);
   });
 
   test("accepts a post_start hook on one host, where Compose starts the containers", async ({
