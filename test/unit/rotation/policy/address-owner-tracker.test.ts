@@ -13,8 +13,26 @@ const moved = member("a", { ip: "10.0.0.2", gossipPort: 7_946 });
 test.for([
   { title: "the older of two members at one address", views: [[b], [a, b]], evicted: ["b"] },
   { title: "the older member, in either order", views: [[a], [b, a]], evicted: ["a"] },
-  { title: "nobody if both are first seen together", views: [[a, b]], evicted: [] },
-  { title: "all but the first of several newcomers", views: [[a], [a, c, b]], evicted: ["a", "c"] },
+  {
+    title: "nobody if both are first seen together",
+    views: new Array(3).fill([a, b]),
+    evicted: [],
+  },
+  { title: "only the predecessor of several newcomers", views: [[a], [a, c, b]], evicted: ["a"] },
+  {
+    title: "neither of two newcomers in later views",
+    views: [[a], [a, b, c], [a, b, c], [b, c]],
+    evicted: [],
+  },
+  {
+    title: "the survivor of two newcomers once it has a successor",
+    views: [
+      [a, b],
+      [at("a", "failed"), b],
+      [b, c],
+    ],
+    evicted: ["b"],
+  },
   {
     title: "nobody for a newcomer that has failed",
     views: [[a], [a, at("b", "failed")]],
