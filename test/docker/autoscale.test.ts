@@ -25,6 +25,8 @@ beforeEach(async () => {
   await project.up();
   await stack.resolveAddresses();
   await stack.waitUntilReady(2);
+  // The controller can report the servers as ready before the balancer has ended its warm-up.
+  await project.exec("balancer", "gossipd wait -members 2 -tag role=web -serving");
   needsNewStack = false;
 });
 
